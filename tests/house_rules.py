@@ -76,7 +76,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.catalog",), "descriptors as they are stored, leased and changed"),
     (("dsdb.sql.catalog.port",), "the Protocol of the catalogue, in terms of descriptors"),
     (("dsdb.sql.catalog.descriptors",), "plain data about tables"),
-    (("dsdb.sql.catalog.policies", "dsdb.sql.catalog.code"), "plain data about row-level security, functions and triggers"),
+    (("dsdb.sql.catalog.policies", "dsdb.sql.catalog.code", "dsdb.sql.catalog.partitioning"), "plain data about parts of tables"),
     (("dsdb.sql.catalog.code.member", "dsdb.sql.catalog.code.named_types"), "what the descriptors of routines and types have in common"),
     (("dsdb.sql.catalog.roles", "dsdb.sql.catalog.references"), "plain data about roles, and about the names in stored queries"),
     (("dsdb.sql.ports",), "the Protocols of the layers below sql"),

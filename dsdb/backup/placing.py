@@ -22,6 +22,7 @@ import trio
 from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
 from dsdb.backup.existing_members import check_domain, check_routine
 from dsdb.backup.new_ids import ROLE_FIELDS, NewIds, ids_in
+from dsdb.sql.bind.definitions.inherited_parts import released
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -188,6 +189,9 @@ class Placing:
         left: list[str] = []
         for part in self._definitions.parts.values():
             if isinstance(part, TableDescriptor) and part.table_id in only:
+                if part.partition_of is not None and part.partition_of.parent_id not in only:
+                    self.notices.append(warning(f"{self._path(part)} is restored as a table of its own, without its parent"))
+                    part = released(part, self._old.ancestors(part.table_id)[0])
                 left += [f"{key.name} of {self._path(part)}" for key in part.foreign_keys if key.parent_id not in only]
                 parts.append(_replace(part, foreign_keys=tuple([key for key in part.foreign_keys if key.parent_id in only])))
             elif isinstance(part, SequenceDescriptor) and part.owner_table_id not in only:
@@ -367,7 +371,14 @@ def _with_children(parts: Sequence[Part]) -> list[Part]:
         if isinstance(part, TableDescriptor):
             for parent_id in sorted({key.parent_id for key in part.foreign_keys} - {part.table_id}):
                 children.setdefault(parent_id, []).append(part.table_id)
+    parents = {part.table_id: part.partition_of.parent_id for part in parts if isinstance(part, TableDescriptor) and part.partition_of}
+
+    def listed(table_id: int) -> list[int]:
+        return [*children.get(table_id, ()), *(listed(parents[table_id]) if table_id in parents else ())]
+
     return [
-        _replace(part, referenced_by=tuple(children.get(part.table_id, ()))) if isinstance(part, TableDescriptor) else part
+        _replace(part, referenced_by=tuple([each for each in dict.fromkeys(listed(part.table_id)) if each != part.table_id]))
+        if isinstance(part, TableDescriptor)
+        else part
         for part in parts
     ]

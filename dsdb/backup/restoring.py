@@ -166,6 +166,8 @@ class Restore:
         catalog = definitions.catalog()
         stored = {(schema_name(catalog, each), each.name): each for each in definitions.tables if each.table_id in definitions.stored}
         tables = [stored[_found(path, stored)] for path in dict.fromkeys(named or stored)]
+        if named:
+            tables = list({each.table_id: each for table in tables for each in catalog.family(table.table_id)}.values())
         kept: dict[int, Rows] = {}
         for table in tables:
             found = rows.get(table.table_id)

@@ -224,7 +224,7 @@ class Backup:
         if not self._statement.tables:
             return sorted(catalog.tables(database.database_id), key=lambda table: table.is_materialized)
         names = Names(catalog, database.database_id, database.name, self._execution.session.search_path)
-        found = {(table := names.table(parts)).table_id: table for parts in self._statement.tables}
+        found = {table.table_id: table for parts in self._statement.tables for table in catalog.family(names.table(parts).table_id)}
         for table in found.values():
             if table.is_view:
                 raise WrongObjectTypeError(f'"{table.name}" is not a table', hint="A backup of the whole database has its views.")

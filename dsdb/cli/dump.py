@@ -151,7 +151,7 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
             name, columns = _sql_name(table.schema, table.name), _stored_columns(connection, table)
             if columns is None:
                 file, columns = "", []
-                [[rows]] = connection.execute(f"SELECT count(*) FROM {name}").fetchall()
+                [[rows]] = connection.execute(f"SELECT count(*) FROM ONLY {name}").fetchall()
             else:
                 written.append(file)
                 rows = _dump_rows(connection, table, columns, folder.file(file), options)
@@ -193,7 +193,7 @@ def _dump_rows(connection: "Connection", table: Statement, columns: Sequence[str
     while True:
         try:
             with counted(f"Dumping {table.name}") as progress:
-                query = f"SELECT {', '.join(outputs) or '*'} FROM {name}"
+                query = f"SELECT {', '.join(outputs) or '*'} FROM ONLY {name}"
                 return copy_out(connection, query, file, None, options, progress, has_nested_lists=False)
         except ArrayShapeError as error:
             outputs = outputs or [quoted(each[0]) for each in connection.execute(f"SELECT * FROM {name} LIMIT 0").description or ()]

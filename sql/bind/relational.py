@@ -26,6 +26,7 @@ from dsdb.sql.bind.bound import constant, mark
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.parse.trees import Enclosure, with_facts_of
 from dsdb.sql.ports.transactions import LockStrength, RowWait
+from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
 
@@ -146,6 +147,8 @@ class RowLock(NamedTuple):
     key: tuple[exp.Expr, ...]
     wait: RowWait
     strength: LockStrength
+    tree: PartitionTree | None = None
+    """Of a partitioned table.  `key` is then what `PartitionTree.key_of` takes."""
 
 
 # ---- Queries ----

@@ -9,7 +9,7 @@ Not here: how it is stored (`catalog_rows`), how a new version is made (`catalog
 """
 
 import itertools
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 import msgspec
@@ -138,6 +138,8 @@ class Catalog:
         self._by_name: dict[tuple[str, int], dict[str, Any]] = {("database", _NO_PARENT): {}}
         self._mentioned: dict[_Mention, tuple[int, ...]] = {}
         """Ids of the descriptors with each mention, ascending."""
+        self._families: dict[int, tuple[TableDescriptor, ...]] = {}
+        """Cache of `family`.  Later versions take it over, so that plans compare its answers by identity."""
         for kind, found in self._by_id.items():
             for number, descriptor in found.items():
                 _add_name(self._by_name.setdefault((kind, _parent_of(descriptor)), {}), descriptor)
@@ -222,7 +224,39 @@ class Catalog:
     def children(self, table: TableDescriptor) -> list[TableDescriptor]:
         """Return the tables whose foreign keys refer to a table.  `referenced_by` also lists those whose ADD FOREIGN KEY has failed."""
         listed = [child for child in map(self.table_by_id, table.referenced_by) if child is not None]
-        return [child for child in listed if any(key.parent_id == table.table_id for key in child.foreign_keys)]
+        ids = {table.table_id, *[each.table_id for each in self.ancestors(table.table_id)]}
+        return [child for child in listed if any(key.parent_id in ids for key in child.foreign_keys)]
+
+    def partitions(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the direct partitions of a table, oldest first."""
+        return tuple(map(self._by_id["table"].__getitem__, self._mentioned.get(("partition", table_id, ""), ())))
+
+    def family(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return a table and then its partitions, level by level; none if it does not exist."""
+        table = self._by_id["table"].get(table_id)
+        if table is None or table.partition_key is None:
+            return () if table is None else (table,)
+        if table_id not in self._families:
+            members = [table]
+            for member in members:
+                members += () if member.partition_key is None else Catalog.partitions(self, member.table_id)
+            self._families[table_id] = tuple(members)
+        return self._families[table_id]
+
+    def ancestors(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the tables that a table is a partition of, the nearest first."""
+        tables = self._by_id["table"]
+        table = tables.get(table_id)
+        parent = None if table is None or table.partition_of is None else tables.get(table.partition_of.parent_id)
+        return () if parent is None else (parent, *Catalog.ancestors(self, parent.table_id))
+
+    def fences_of(self, table_ids: Container[int]) -> list[Fence]:
+        """Return the fences of some tables and their partitions."""
+        return [
+            fence
+            for number, fence in sorted(self.fences.items())
+            if number in table_ids or any(each.table_id in table_ids for each in self.ancestors(number))
+        ]
 
     def sequence(self, schema_id: int, name: str) -> SequenceDescriptor | None:
         """Find a sequence by its exact name.  schema_id: as of `table`."""
@@ -376,6 +410,11 @@ class Catalog:
                 _add_name(by_name[kind, _parent_of(new)], new)
                 if isinstance(new, SchemaDescriptor) and new.is_temporary:
                     copied.temporary_schema_id = new.schema_id
+        changed = [number for kind, number in news if kind == "table"] if self._families else []
+        stale = {each.table_id for number in changed for version in (self, copied) for each in Catalog.ancestors(version, number)}
+        stale.update(changed)
+        # A copy, because a plan may look a family up in its thread.
+        copied._families = {number: found for number, found in self._families.copy().items() if number not in stale}
         return copied
 
     def with_fences(self, fences: Iterable[Fence]) -> "Catalog":
@@ -434,7 +473,7 @@ def _remove_name(named: dict[str, Any], old: AnyDescriptor) -> None:
 
 
 def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
-    """Return the names of a table's indexes and row constraints, the ids of its row types and children, or what another kind belongs to."""
+    """Return the names of a table's indexes and constraints, the ids of its row types, children and parent, or what others belong to."""
     if isinstance(descriptor, PublicationDescriptor):
         return {("publication", descriptor.database_id, "")}
     if isinstance(descriptor, SequenceDescriptor) and descriptor.owner_table_id is not None:
@@ -446,7 +485,8 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     constraints = {("constraint", schema_id, each.name) for each in descriptor.row_constraints}
     row_type_ids = {each.row_type_id for column in descriptor.columns for each in types_within(column.type)}
     children = {("child", number, "") for number in descriptor.referenced_by}
-    return indexes | constraints | children | {("row type", number, "") for number in row_type_ids if number}
+    parents = set() if descriptor.partition_of is None else {("partition", descriptor.partition_of.parent_id, "")}
+    return indexes | constraints | children | parents | {("row type", number, "") for number in row_type_ids if number}
 
 
 def _add_mentions(mentioned: dict[_Mention, tuple[int, ...]], mentions: Iterable[_Mention], number: int) -> None:

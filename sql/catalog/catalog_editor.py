@@ -64,12 +64,17 @@ class CatalogEditor:
         for old, new in self.changes.values():
             if isinstance(new, TableDescriptor):
                 known = old.foreign_keys if isinstance(old, TableDescriptor) else ()
-                for parent_id in sorted({key.parent_id for key in new.foreign_keys if key not in known and key.parent_id != new.table_id}):
-                    children.setdefault(parent_id, []).append(new.table_id)
+                for parent_id in sorted({key.parent_id for key in new.foreign_keys if key not in known} - {new.table_id}):
+                    for member in self.catalog.family(parent_id):
+                        children.setdefault(member.table_id, []).append(new.table_id)
         found: dict[tuple[str, int], tuple[TableDescriptor, TableDescriptor]] = {}
         for parent_id, table_ids in children.items():
             parent = self.catalog.table_by_id(parent_id)
-            missing = () if parent is None else tuple([table_id for table_id in table_ids if table_id not in parent.referenced_by])
+            missing = (
+                ()
+                if parent is None
+                else tuple([table_id for table_id in dict.fromkeys(table_ids) if table_id not in (parent_id, *parent.referenced_by)])
+            )
             if parent is not None and missing:
                 listing = msgspec.structs.replace(parent, version=parent.version + 1, referenced_by=(*parent.referenced_by, *missing))
                 found["table", parent_id] = parent, listing

@@ -40,6 +40,8 @@ def can_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
     """Tell whether statements may use both versions of a table at the same time."""
     return (
         old.primary.index_id == new.primary.index_id
+        and _partitions_of(old) == _partitions_of(new)
+        and old.partition_of == new.partition_of
         and _knows_layout(old, new)
         and _knows_layout(new, old)
         and _columns_coexist(old, new)
@@ -49,6 +51,11 @@ def can_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
     )
 
 
+def _partitions_of(table: TableDescriptor) -> int | None:
+    """Return the number that tells the sets of a table's partitions apart."""
+    return None if table.partition_key is None else table.partition_key.generation
+
+
 def enforces(table: TableDescriptor | None, keys: Iterable[ForeignKeyDescriptor]) -> bool:
     """Tell whether a version of a table has foreign keys with the same columns, parents and actions as some keys."""
     known = () if table is None else {_rule_of(key) for key in table.foreign_keys}
@@ -56,7 +63,7 @@ def enforces(table: TableDescriptor | None, keys: Iterable[ForeignKeyDescriptor]
 
 
 def _rule_of(key: ForeignKeyDescriptor) -> ForeignKeyDescriptor:
-    return replace(key, name="", comment=None, is_valid=True, is_deferrable=False, is_deferred=False)
+    return replace(key, name="", parent_key="", comment=None, is_valid=True, is_deferrable=False, is_deferred=False)
 
 
 def _knows_layout(table: TableDescriptor, other: TableDescriptor) -> bool:
@@ -131,6 +138,8 @@ def can_outlive(used: TableDescriptor, present: TableDescriptor, *, has_written:
         return True
     if used.primary.index_id != present.primary.index_id or not _knows_layout(present, used):
         return False
+    if _partitions_of(used) != _partitions_of(present):
+        return False  # it has not read a new partition, and may have put a row of that into the default one
     # What it read of an index is only checked for changes while statements maintain the index.
     if any(index.state is IndexState.PUBLIC and _state_of(present.index(index.index_id)) < IndexState.WRITE_ONLY for index in used.indexes):
         return False
@@ -159,6 +168,8 @@ def is_same_type(one: SqlType, other: SqlType) -> bool:
 def _writes_outlive(used: TableDescriptor, present: TableDescriptor) -> bool:
     """Tell whether rows that were written for one version satisfy a later one."""
     if not fire_alike(used.triggers, present.triggers) or used.key_firing is not present.key_firing or not _keeps_names(used, present):
+        return False
+    if used.partition_of != present.partition_of:
         return False
     for index in present.indexes:
         needed = min(index.state, IndexState.ENFORCED if index.refuses_rows else IndexState.WRITE_ONLY)

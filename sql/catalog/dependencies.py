@@ -17,6 +17,8 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, S
 from dsdb.sql.catalog.roles import RoleDescriptor
 
 T = TypeVar("T")
+_OF_PARTITIONS = ("partitions", "family", "ancestors")
+"""Look-ups whose tables are not among the `named_tables`.  Locks, fences and commits reach partitions through their parents."""
 
 
 class RecordingCatalog(Catalog):
@@ -46,8 +48,8 @@ class RecordingCatalog(Catalog):
     def release_others(self) -> None:
         """Drop all descriptors that were not looked up."""
         answers: list[Any] = []
-        for noted in self._lookups.values():
-            answers += noted if isinstance(noted, tuple) else [noted]
+        for (method, _), noted in self._lookups.items():
+            answers += [] if method in _OF_PARTITIONS else noted if isinstance(noted, tuple) else [noted]
         kept = Catalog(
             self.version,
             [each for each in answers if isinstance(each, DatabaseDescriptor)],
@@ -117,6 +119,23 @@ class RecordingCatalog(Catalog):
     def table_by_id(self, table_id: int) -> TableDescriptor | None:
         """Find a table by id."""
         return self._recorded(super().table_by_id(table_id), "table_by_id", table_id)
+
+    def partitions(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the direct partitions of a table."""
+        return self._relatives(super().partitions(table_id), "partitions", table_id)
+
+    def family(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return a table and then all its partitions."""
+        return self._relatives(super().family(table_id), "family", table_id)
+
+    def ancestors(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the tables that a table is a partition of."""
+        return self._relatives(super().ancestors(table_id), "ancestors", table_id)
+
+    def _relatives(self, answer: Sequence[TableDescriptor], method: str, table_id: int) -> Sequence[TableDescriptor]:
+        """Record an answer, or return the recorded one, whose tables `release_others` has not kept by id."""
+        found: Sequence[TableDescriptor] = self._lookups.setdefault((method, (table_id,)), answer)
+        return found
 
     def sequence(self, schema_id: int, name: str) -> SequenceDescriptor | None:
         """Find a sequence by its exact name."""

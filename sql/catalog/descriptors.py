@@ -15,6 +15,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.catalog.code.triggers import Firing, TriggerDescriptor
+from dsdb.sql.catalog.partitioning import PartitionKey, PartitionOf
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, TYPE_GRANTS, DefaultGrant, Grant, Right
@@ -180,6 +181,11 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """That of its database, if it has expressions or a predicate, whose values may depend on it."""
     exclusion: tuple[str, ...] = ()
     """Of an EXCLUDE constraint: the operator for each column of the key.  It is stored as an inverted index, whatever `method` names."""
+    """The built-in collation that COLLATE names for each column of the key and that orders as its own does, else ""; none if all are ""."""
+    parent_index: str = ""
+    """Of a partition: the name of the parent's index that it belongs to."""
+    is_valid: bool = True
+    """Of a partitioned table: whether all partitions have it."""
 
     @property
     def refuses_duplicates(self) -> bool:
@@ -238,6 +244,8 @@ class ForeignKeyDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether either all or none of the columns must be NULL (MATCH FULL)."""
     delete_columns: tuple[int, ...] = ()
     """Ids of the columns that ON DELETE SET NULL or SET DEFAULT names; none if it sets all."""
+    parent_key: str = ""
+    """Of a partition: the name of the partitioned table's foreign key that it belongs to."""
 
 
 class JobStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -297,7 +305,7 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Secondary indexes, in all states."""
     foreign_keys: tuple[ForeignKeyDescriptor, ...] = ()
     referenced_by: tuple[int, ...] = ()
-    """Ids of the tables whose foreign keys refer to this one."""
+    """Ids of the tables whose foreign keys refer to this one, or to a table that it is a partition of."""
     pending: tuple[PendingChange, ...] = ()
     schema_id: int = 0
     """The schema that it is in; 0: `public`."""
@@ -331,6 +339,8 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     key_firing: Firing = Firing.ORIGIN
     """Whether writes to it check foreign keys and run their actions.  DISABLE TRIGGER ALL changes that."""
     ttl: RowTtl | None = None
+    partition_key: PartitionKey | None = None
+    partition_of: PartitionOf | None = None
 
     @property
     def is_view(self) -> bool:
@@ -367,7 +377,7 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
         """Return the unique index on some columns, in any order, that a foreign key can refer to; None if there is none."""
         for index in (self.primary, *self.indexes):
             is_whole = index.unique and index.predicate is None and not index.expressions and index.state is IndexState.PUBLIC
-            if is_whole and sorted(part.column_id for part in index.columns) == sorted(column_ids):
+            if is_whole and index.is_valid and sorted(part.column_id for part in index.columns) == sorted(column_ids):
                 return index
         return None
 
@@ -378,6 +388,12 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     def has_hidden_key(self, index: IndexDescriptor) -> bool:
         """Whether an index is the primary one of a table without a primary key."""
         return index is self.primary and any(self.column_by_id(part.column_id).hidden for part in index.columns)
+
+    def partition_types(self) -> list[SqlType]:
+        """Return the type of each part of the partition key."""
+        key = self.partition_key
+        computed = {each.column_id: each.type for each in key.expressions} if key else {}
+        return [computed.get(number) or self.column_by_id(number).type for number in key.columns] if key else []
 
     def column(self, name: str) -> ColumnDescriptor | None:
         """Find a column by its exact name."""

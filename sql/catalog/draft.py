@@ -177,17 +177,17 @@ def check_used(tables: Collection[int], written: Collection[int], base: Catalog,
 
     written: ids of the tables whose rows it has changed.  Raises OutdatedTableError.
     """
-    for table_id in tables:
-        used, now = base.table_by_id(table_id), present.table_by_id(table_id)
-        if used is None:
-            continue  # created in a draft
+    # A table that was created in a draft has no family there.
+    for table_id, used in {member.table_id: member for number in tables for member in base.family(number)}.items():
+        now = present.table_by_id(table_id)
         fence = present.fences.get(table_id)
         is_closed = fence is not None and fence.owner != owner and (table_id in written or not fence.admits_readers)
         if is_closed or now is None or not can_outlive(used, now, has_written=table_id in written):
             raise OutdatedTableError(changed_by_others(used, present).message, hint=_AGAIN)
         # A child may have got a further foreign key to the table, which the table's own descriptor does not show.
         for child in present.children(now) if table_id in written else ():
-            if not enforces(base.table_by_id(child.table_id), [key for key in child.foreign_keys if key.parent_id == table_id]):
+            ids = {table_id, *[each.table_id for each in present.ancestors(table_id)]}
+            if not enforces(base.table_by_id(child.table_id), [key for key in child.foreign_keys if key.parent_id in ids]):
                 raise OutdatedTableError(changed_by_others(child, present).message, hint=_AGAIN)
 
 

@@ -57,6 +57,15 @@ class CatalogSnapshot(Protocol):
     def views(self, database_id: int) -> Sequence[TableDescriptor]:
         """Return the views of all schemas of a database."""
 
+    def partitions(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the direct partitions of a table."""
+
+    def family(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return a table and then all its partitions."""
+
+    def ancestors(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the tables that a table is a partition of, the nearest first."""
+
     def table_by_id(self, table_id: int) -> TableDescriptor | None:
         """Return a table or view; None if there is none of this id."""
 

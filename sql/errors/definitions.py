@@ -16,4 +16,3 @@ class DuplicateFunctionError(SqlError):
 
 
 INHERITANCE_HINT = "Create a table of its own, perhaps with LIKE, and a view with UNION ALL that reads them together."
-PARTITION_HINT = "Use one table: dsdb splits it into ranges by its primary key, and spreads these over the nodes."

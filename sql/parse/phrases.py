@@ -46,10 +46,16 @@ def take_dotted(parser: Parser) -> tuple[str, ...]:
     return tuple(parts)
 
 
+class OnlyName(tuple[str, ...]):
+    """The name of a table after ONLY, which leaves out its partitions."""
+
+    __slots__ = ()
+
+
 def take_relation(parser: Parser) -> TableName:
-    """Take `ONLY name` or `name [*]`.  They mean the same, because no table inherits from another."""
+    """Take `ONLY name` or `name [*]`."""
     if parser.take("ONLY"):
-        return parser.wrapped(parser.name) if parser.peek() == "(" else parser.name()
+        return OnlyName(parser.wrapped(parser.name) if parser.peek() == "(" else parser.name())
     name = parser.name()
     parser.take("*")
     return name

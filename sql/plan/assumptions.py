@@ -73,6 +73,11 @@ class Assumptions:
         """Forget the values, which the plan must not keep in memory.  Parts that are planned later see none."""
         self.values = None
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether the plan serves every run."""
+        return not self._observed
+
     def hold_for(self, parameters: Sequence[Datum]) -> bool:
         """Tell whether the plan serves a run."""
         for measure, planned, is_alike in self._observed:

@@ -17,8 +17,8 @@ Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.oper
 """
 
 import enum
-from collections.abc import Callable, Iterator
-from typing import ClassVar, NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from typing import ClassVar, NamedTuple, Protocol
 
 import msgspec
 from sqlglot import exp
@@ -30,11 +30,16 @@ from dsdb.sql.parse.trees import Fact, find_all
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.access.inverted_paths import InvertedPath
 from dsdb.sql.plan.access.nearest_paths import NearestOrder
+from dsdb.sql.plan.access.pruning import Pruning
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.access.virtual_keys import Lookup
 from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.estimates.estimate import StatisticsOf
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.partitions.levels import bound_of
+from dsdb.sql.table.partitions.tree import PartitionTree
+from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
@@ -141,6 +146,37 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     nearest: NearestOrder | None = None
     """The rows come by a vector index, roughly in this order."""
     search: InvertedPath | None = None
+
+
+class PartitionPlans(Protocol):
+    """Plans the reads of leaves, each when a run first needs it."""
+
+    def plan(self, leaf: TableDescriptor, parameters: Sequence[Datum] | None, statistics_of: StatisticsOf) -> Operator:
+        """Return the plan for a run.  parameters: None if they are too large to look at."""
+
+
+class PartitionScan(Operator, frozen=True, kw_only=True, eq=False):
+    """Reads the partitions of a table that pruning leaves in a run, each by a plan of its own.
+
+    sample: the plan of one leaf, from which the estimates come.  count: the leaves that a run is expected to read.
+    order: all plans have it.  is_descending: not None if it follows the bounds, so that leaves other than default ones need no merge.
+    """
+
+    pruning: Pruning
+    plans: PartitionPlans
+    sample: Operator
+    count: float
+    order: tuple[exp.Expr, ...]
+    is_descending: bool | None
+    is_correlated: bool
+
+    def in_turn(self, leaves: Sequence[TableDescriptor]) -> Sequence[TableDescriptor] | None:
+        """Return leaves so that one after another gives the order; None if their rows must be merged."""
+        if not self.order or len(leaves) < 2:
+            return leaves
+        if self.is_descending is None or any(bound_of(leaf).is_default for leaf in leaves):
+            return None
+        return leaves[::-1] if self.is_descending else leaves
 
 
 class VirtualScan(Operator, frozen=True, kw_only=True, eq=False):
@@ -317,6 +353,13 @@ class LockedTable(NamedTuple):
     key: tuple[str, ...]
     wait: RowWait
     strength: LockStrength
+    tree: PartitionTree | None = None
+    """As of `RowLock`."""
+
+    @property
+    def key_of(self) -> Callable[[Sequence[Datum]], bytes]:
+        """The function from the values of `key` to the key of the row."""
+        return (self.tree or rows_of(self.table)).key_of
 
 
 class LockRows(Unary, frozen=True, kw_only=True, eq=False):

@@ -22,6 +22,7 @@ from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
 from dsdb.sql.table.exclusion.rule import ExclusionRule, NewRows
 from dsdb.sql.table.index_table import index_table
+from dsdb.sql.table.partitions.tree import Families, PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.types.key_forms import compare_alike, key_form
 from dsdb.sql.types.sql_type import SqlType
@@ -34,7 +35,7 @@ UNIQUE_VALUES_MAX = 50_000
 _EXACT_KINDS = frozenset({Kind.INT, Kind.TEXT, Kind.BYTES, Kind.UUID, Kind.DATE, Kind.TIMESTAMP})
 
 
-class TableLookup(Protocol):
+class TableLookup(Families, Protocol):
     """A catalogue."""
 
     def table_by_id(self, table_id: int) -> TableDescriptor | None:
@@ -42,22 +43,33 @@ class TableLookup(Protocol):
 
 
 class Reference:
-    """A foreign key, compiled for one version of both tables.  parent_rows: of the parent's index that it refers to."""
+    """A foreign key, compiled for one version of both tables.
 
-    def __init__(self, child: TableDescriptor, foreign_key: ForeignKeyDescriptor, parent: TableDescriptor) -> None:
+    tree: of the referenced table, if that is partitioned.  Then `parent` may be one of its partitions, whose rows lose keys.
+    """
+
+    def __init__(
+        self, child: TableDescriptor, foreign_key: ForeignKeyDescriptor, parent: TableDescriptor, tree: PartitionTree | None
+    ) -> None:
         self.child = child
         self.foreign_key = foreign_key
         self.parent = parent
-        index = parent.referenced_index(foreign_key.parent_columns)
+        self.tree = tree
+        referenced = parent if tree is None else tree.table
+        index = referenced.referenced_index(foreign_key.parent_columns)
         assert index is not None, f"foreign key {foreign_key.name} refers to a unique index"
-        self.parent_rows = rows_of(parent) if index is parent.primary else rows_of(index_table(parent, index))
+        self._names = [referenced.column_by_id(part.column_id).name for part in index.columns]
+        self._parent_rows = rows_of(referenced) if index is referenced.primary else rows_of(index_table(referenced, index))
+        self._of_leaves: dict[int, tuple[TableRows, list[int]]] = {}
+        """Cache of each leaf's unique index, with the places of its columns in that of the referenced table."""
         child_positions = {column.column_id: position for position, column in enumerate(child.columns)}
+        own_ids = [found.column_id for name in self._names if (found := parent.column(name)) is not None] if tree else None
         parent_positions = {column.column_id: position for position, column in enumerate(parent.columns)}
         pairs = dict(zip(foreign_key.parent_columns, foreign_key.columns))
         ids = [part.column_id for part in index.columns]
         self.child_positions = tuple([child_positions[pairs[column_id]] for column_id in ids])
         """Positions of the foreign key's columns in the child's rows, in the order of the parent's index."""
-        self.parent_positions = tuple([parent_positions[column_id] for column_id in ids])
+        self.parent_positions = tuple([parent_positions[column_id] for column_id in own_ids or ids])
         """Positions of the parent's columns in its rows, in the same order."""
         kinds = [
             (child.columns[ours].type, parent.columns[theirs].type) for ours, theirs in zip(self.child_positions, self.parent_positions)
@@ -106,7 +118,27 @@ class Reference:
         return [row[position] for position in self.parent_positions]
 
     def _key(self, values: Sequence[Datum]) -> bytes | None:
-        return None if None in values else self.parent_rows.key_of(values)
+        if None in values:
+            return None
+        if self.tree is None:
+            return self._parent_rows.key_of(values)
+        # A unique index has all operands.  Without a leaf, the key is one of the partitioned table itself, where no row is.
+        leaf = self.tree.descend([values[self._names.index(operand.text)] for operand in self.tree.operands])
+        if leaf.partition_key is not None:
+            return self._parent_rows.key_of(values)
+        if leaf.table_id not in self._of_leaves:
+            index = leaf.referenced_index([column.column_id for column in leaf.columns if column.name in self._names and not column.hidden])
+            assert index is not None, f"partition {leaf.name} has the valid indexes of its parent"
+            places = [self._names.index(leaf.column_by_id(part.column_id).name) for part in index.columns]
+            self._of_leaves[leaf.table_id] = rows_of(leaf if index is leaf.primary else index_table(leaf, index)), places
+        rows, places = self._of_leaves[leaf.table_id]
+        return rows.key_of([values[at] for at in places])
+
+    def keys_in_child(self, rows: pa.RecordBatch) -> list[bytes]:
+        """Return the keys that rows of the child refer to.  They have no NULL there, and the foreign key `is_alike`."""
+        if self.tree is None:
+            return self._parent_rows.keys_of([rows.column(position) for position in self.child_positions])
+        return [self.key_in_child(row) or b"" for row in datum_rows(rows_of(self.child).layout.columns, rows, self.child_positions)]
 
     @property
     def child_rows(self) -> TableRows | None:
@@ -230,17 +262,17 @@ class TableReferences:
 
     def __init__(self, table: TableDescriptor, tables: TableLookup) -> None:
         self._rows = rows_of(table)
-        self._parents = [
-            Reference(table, key, _found(key.parent_id, table, tables)) for key in table.foreign_keys if table.can_enforce(key)
-        ]
+        self._parents = [reference_of_key(table, key, tables) for key in table.foreign_keys if table.can_enforce(key)]
+        above = {each.table_id: each for each in (table, *(tables.ancestors(table.table_id) if table.partition_of else ()))}
         children = [tables.table_by_id(table_id) for table_id in table.referenced_by if table_id != table.table_id]
         self._has_unknown_children = None in children
         self._children = [
-            Reference(child, key, table)
+            Reference(child, key, table, partition_tree(above[key.parent_id], tables))
             for child in (table, *children)
-            if child is not None
+            # The partitions of a child have its foreign keys, and its rows.
+            if child is not None and child.partition_key is None
             for key in child.foreign_keys
-            if key.parent_id == table.table_id and child.can_enforce(key)
+            if key.parent_id in above and child.can_enforce(key)
         ]
         self.has_children = bool(self._children) or self._has_unknown_children
 
@@ -275,6 +307,13 @@ class TableReferences:
         changed.has_unknown_children |= self._has_unknown_children
         for reference in self._children:
             changed.removed.setdefault(reference, {}).update(reference.removed_keys([(row, None) for row in rows]))
+
+    def note_moved(self, changes: Sequence[tuple[Row, Row]], changed: ChangedKeys) -> None:
+        """Note the keys of rows that leave this partition for another.  To a foreign key to the partition itself, they are deleted."""
+        changed.has_unknown_children |= self._has_unknown_children
+        for reference in self._children:
+            pairs = [(old, None if reference.tree is None else new) for old, new in changes]
+            changed.removed.setdefault(reference, {}).update(reference.removed_keys(pairs))
 
     async def note_columns(
         self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None, positions: Collection[int], changed: ChangedKeys
@@ -331,10 +370,11 @@ def _changing(changes: Sequence[tuple[Row, Row]], positions: Sequence[int]) -> l
     return found
 
 
-def _found(table_id: int, table: TableDescriptor, tables: TableLookup) -> TableDescriptor:
-    found = table if table_id == table.table_id else tables.table_by_id(table_id)
-    assert found is not None, f"the other table of a foreign key of {table.name} exists"
-    return found
+def reference_of_key(table: TableDescriptor, key: ForeignKeyDescriptor, tables: TableLookup) -> Reference:
+    """Compile one of a table's foreign keys."""
+    parent = table if key.parent_id == table.table_id else tables.table_by_id(key.parent_id)
+    assert parent is not None, f"the other table of a foreign key of {table.name} exists"
+    return Reference(table, key, parent, partition_tree(parent, tables))
 
 
 def references_of(table: TableDescriptor, tables: TableLookup, *, is_replica: bool) -> TableReferences | None:
@@ -353,5 +393,6 @@ def references_of(table: TableDescriptor, tables: TableLookup, *, is_replica: bo
             if child is not None:
                 rest += child.referenced_by
                 for key in child.foreign_keys:
-                    tables.table_by_id(key.parent_id)
+                    if (parent := tables.table_by_id(key.parent_id)) is not None:
+                        partition_tree(parent, tables)
     return TableReferences(table, tables)

@@ -256,10 +256,10 @@ class TableRows:
 
 
 def _key_columns(table: TableDescriptor, parts: Sequence[IndexColumn]) -> tuple[KeyColumn, ...]:
-    return tuple([_key_column(table.column_by_id(part.column_id).type, descending=part.descending) for part in parts])
+    return tuple([key_column(table.column_by_id(part.column_id).type, descending=part.descending) for part in parts])
 
 
-def _key_column(type_: SqlType, *, descending: bool) -> KeyColumn:
+def key_column(type_: SqlType, *, descending: bool) -> KeyColumn:
     """Return a column of a key.  NULL counts as the largest value, as in ORDER BY."""
     check_key_type(type_)
     shape, convert = key_form(type_)
@@ -269,7 +269,7 @@ def _key_column(type_: SqlType, *, descending: bool) -> KeyColumn:
 
 def value_encoder(type_: SqlType) -> Callable[[Datum], bytes]:
     """Return the function that gives the bytes of a value in a key.  It raises ValueRangeError."""
-    encode = key_codec((_key_column(type_, descending=False),)).encode
+    encode = key_codec((key_column(type_, descending=False),)).encode
     if type_.definition.is_padded:
         return lambda value: encode((str(value).rstrip(" "),))
     return lambda value: encode((value,))

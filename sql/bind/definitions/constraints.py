@@ -150,9 +150,10 @@ def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> Table
     columns = _key_columns(table, new.columns, "primary key" if new.is_key else "unique")
     if new.is_key:
         if new.method != "btree" or any(column.is_descending for column in new.columns):
-            raise FeatureNotSupportedError("a DEFERRABLE primary key supports neither DESC nor USING HASH")
+            what = "a DEFERRABLE primary key" if new.timing.is_deferrable else "the key of a partitioned table"
+            raise FeatureNotSupportedError(f"{what} supports neither DESC nor USING HASH")
         name = name or primary_key_name(table, catalog)
-        table = _ready_for_key(table, name, columns)
+        table = ready_for_key(table, name, columns)
     is_taken = partial(_is_taken, table, catalog)
     if name is None:
         name = default_name(table.name, index_words([table.column_by_id(each).name for each in (*columns, *stored)]), "key", is_taken)
@@ -174,8 +175,8 @@ def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> Table
     return msgspec.structs.replace(table, indexes=(*table.indexes, index), next_index_id=table.next_index_id + 1)
 
 
-def _ready_for_key(table: TableDescriptor, name: str, columns: Sequence[int]) -> TableDescriptor:
-    """Return a table that can get a DEFERRABLE primary key: its columns are NOT NULL, and the index of the row ids leaves it its name."""
+def ready_for_key(table: TableDescriptor, name: str, columns: Sequence[int]) -> TableDescriptor:
+    """Return a table that can get a secondary index as its key: the columns are NOT NULL, and its name is free."""
     if table.declared_key is not None:
         raise InvalidTableDefinitionError(f'multiple primary keys for table "{table.name}" are not allowed')
     required = [msgspec.structs.replace(each, nullable=each.nullable and each.column_id not in columns) for each in table.columns]
@@ -268,7 +269,7 @@ def _referenced_columns(parent: TableDescriptor, named: Sequence[ColumnName], co
     else:
         if (key := parent.declared_key) is not None and key.is_deferrable:
             raise ObjectNotInStateError(f'cannot use a deferrable primary key for referenced table "{parent.name}"')
-        found = [part.column_id for part in parent.primary.columns]
+        found = [part.column_id for part in (key or parent.primary).columns]
         if any(parent.column_by_id(column_id).hidden for column_id in found):
             raise UndefinedObjectError(f'there is no primary key for referenced table "{parent.name}"', position=position)
     if len(found) != count:

@@ -3,18 +3,22 @@
 Not here: its columns and constraints (`tables`).
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.like_clause import LikeSource, expand_like
 from dsdb.sql.bind.definitions.row_ttl import divide_options
-from dsdb.sql.bind.definitions.tables import TableDefinition, check_storable, checked_parts, read_table, table_for_rows
+from dsdb.sql.bind.definitions.tables import TableDefinition, check_storable, checked_parts, read_partition, read_table, table_for_rows
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
-from dsdb.sql.errors import SqlError, SqlSyntaxError
+from dsdb.sql.errors import InvalidObjectDefinitionError, SqlError, SqlSyntaxError, WrongObjectTypeError
 from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.schema.partitions import PartitionBy
 from dsdb.sql.parse.schema.storage import StorageParameter
-from dsdb.sql.parse.schema.tables import CreateTableStatement
+from dsdb.sql.parse.schema.tables import CreateTableStatement, Like, TableElement
 from dsdb.sql.types.sql_type import TEXT, stored_type
 
 
@@ -31,6 +35,9 @@ class CreateTable(msgspec.Struct, frozen=True, kw_only=True):
     parameters: tuple[str, ...]
     is_unlogged: bool
     ttl_options: tuple[StorageParameter, ...]
+    partition_by: PartitionBy | None = None
+    partition: CreateTableStatement | None = None
+    """The statement, if it has PARTITION OF.  Its elements are read again for the parent's version that gets the partition."""
 
 
 class CreateInvalidTable(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,7 +56,7 @@ def bind_create_table(statement: CreateTableStatement, binder: StatementBinder) 
         ttl_options, parameters = divide_options(statement.parameters)
         return CreateTable(
             name=name,
-            definition=read_table(name[-1], elements, binder) if query is None else _table_of_query(statement, query, binder),
+            definition=definition_of(statement, elements, binder) if query is None else _table_of_query(statement, query, binder),
             like=tuple(like),
             query=query,
             has_data=statement.has_data,
@@ -58,11 +65,27 @@ def bind_create_table(statement: CreateTableStatement, binder: StatementBinder) 
             parameters=with_parameters((), parameters, OF_TABLES),
             is_unlogged=statement.is_unlogged,
             ttl_options=ttl_options,
+            partition_by=statement.partition_by,
+            partition=statement if statement.parent else None,
         )
     except SqlError as error:
         if query is not None or not statement.if_not_exists:
             raise
         return CreateInvalidTable(name=name, error=error)
+
+
+def definition_of(statement: CreateTableStatement, elements: Sequence[TableElement | Like], binder: StatementBinder) -> TableDefinition:
+    """Read the columns and constraints of a table without a query.  Raises SqlErrors."""
+    name, is_partitioned = statement.name[-1], statement.partition_by is not None
+    own = [each for each in elements if not isinstance(each, Like)]
+    if not statement.parent:
+        return read_table(name, own, binder, is_partitioned=is_partitioned)
+    parent = find_table(statement.parent, binder.catalog, binder.session)
+    if parent.query is not None:
+        raise WrongObjectTypeError(f'inherited relation "{parent.name}" is not a table or foreign table')
+    if parent.partition_key is None:
+        raise InvalidObjectDefinitionError(f'"{parent.name}" is not partitioned')
+    return read_partition(name, own, parent, binder, is_partitioned=is_partitioned)
 
 
 def _table_of_query(statement: CreateTableStatement, query: WholeQuery, binder: StatementBinder) -> TableDefinition:

@@ -79,7 +79,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
 
     def default_name(self, table: TableDescriptor, binder: StatementBinder, suffix: str, is_taken: Callable[[str], bool]) -> str:
         """Return a free name with the names that a query would give the keys."""
-        keys, expressions = _bound_keys(self.keys, table, binder)
+        keys, expressions = bound_keys(self.keys, table, binder)
         types = {expression.column_id: expression.type.name for expression in expressions}
         names = [output_name(given.value, types.get(key.column_id)) for given, key in zip(self.keys, keys)]
         words = index_words([*names, *(column.name for column in self.included)])
@@ -87,7 +87,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
 
     def added_to(self, table: TableDescriptor, name: str, binder: StatementBinder) -> TableDescriptor:
         """Return a version of the table with the index.  Raises SqlErrors."""
-        keys, expressions = _bound_keys(self.keys, table, binder)
+        keys, expressions = bound_keys(self.keys, table, binder)
         new = IndexDescriptor(
             index_id=table.next_index_id,
             name=name,
@@ -141,7 +141,10 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
 
 def bind_create_index(statement: CreateIndexStatement, binder: StatementBinder) -> CreateIndex:
     """Bind CREATE INDEX.  Raises SqlErrors."""
-    find_table(statement.table, binder.catalog, binder.session, position=statement.position)
+    table = find_table(statement.table, binder.catalog, binder.session, position=statement.position)
+    if statement.is_concurrent and table.partition_key is not None:
+        hint = "Create it ON ONLY the table and CONCURRENTLY on each partition, and use ALTER INDEX ... ATTACH PARTITION."
+        raise FeatureNotSupportedError(f'cannot create index on partitioned table "{table.name}" concurrently', hint=hint)
     return checked_index(statement)
 
 
@@ -151,7 +154,7 @@ def checked_index(statement: CreateIndexStatement) -> CreateIndex:
     bound = CreateIndex(
         name=statement.name,
         table=statement.table,
-        keys=tuple([msgspec.structs.replace(key, value=_bare(key.value)) for key in statement.keys]),
+        keys=tuple([msgspec.structs.replace(key, value=bare_key(key.value)) for key in statement.keys]),
         included=statement.included,
         predicate=statement.predicate,
         method=statement.method,
@@ -233,7 +236,7 @@ def _collated_types(node: exp.Collate, table: TableDescriptor, binder: Statement
     return [type_of(binder.bind_for(copy_of(each), Use.INDEX_KEY, scope)) for each in (node, node.this)]
 
 
-def _bare(node: exp.Expr) -> exp.Expr:
+def bare_key(node: exp.Expr) -> exp.Expr:
     """Return a key without parentheses around a column or a COLLATE."""
     return node.unnest() if isinstance(node, exp.Paren) and isinstance(node.unnest(), exp.Column | exp.Collate) else node
 
@@ -242,12 +245,13 @@ def _without_own_collation(node: exp.Expr, table: TableDescriptor, binder: State
     """Return a key without a clause COLLATE that does not change its order.  With another, a column is indexed as an expression."""
     if not isinstance(node, exp.Collate):
         return node
-    return _bare(node.this) if compare_alike(*_collated_types(node, table, binder)) else node
+    return bare_key(node.this) if compare_alike(*_collated_types(node, table, binder)) else node
 
 
-def _bound_keys(
+def bound_keys(
     given: Sequence[IndexKey], table: TableDescriptor, binder: StatementBinder
 ) -> tuple[tuple[IndexColumn, ...], tuple[IndexExpression, ...]]:
+    """Return the parts of a key, and its expressions.  Raises SqlErrors."""
     keys: list[IndexColumn] = []
     expressions: list[IndexExpression] = []
     for key in given:

@@ -145,35 +145,40 @@ def _with_constraint_comments(table: TableDescriptor, source: LikeSource) -> Tab
 
 
 def _with_indexes(table: TableDescriptor, like: LikeSource, catalog: Catalog) -> TableDescriptor:
-    source = like.table
-    by_name = {column.name: column.column_id for column in table.columns}
-    for index in shown_indexes(source):
-        if index.is_constraint and not index.exclusion:
-            continue
-        ids = {column.column_id: by_name[column.name] for column in source.columns if column.name in by_name}
-        computed = {found.column_id: table.next_column_id + at for at, found in enumerate(index.expressions)}
-        named = {found.column_id: output_name(parse_expression(found.text), found.type.name) for found in index.expressions}
-        words = [named.get(part.column_id) or source.column_by_id(part.column_id).name for part in index.columns]
-        words += [source.column_by_id(column_id).name for column_id in index.stored]
-        name = default_name(
-            table.name, index_words(words), "excl" if index.exclusion else "idx", partial(is_relation, table, catalog=catalog)
-        )
-        copied = _replace(
-            index,
-            index_id=table.next_index_id,
-            name=name,
-            comment=index.comment if "comments" in like.options and not index.exclusion else None,
-            index_comment=index.index_comment if "comments" in like.options else None,
-            is_clustered=False,
-            is_replica_identity=False,
-            columns=tuple([_replace(part, column_id={**ids, **computed}[part.column_id]) for part in index.columns]),
-            stored=tuple([ids[column_id] for column_id in index.stored]),
-            expressions=tuple([_replace(found, column_id=computed[found.column_id]) for found in index.expressions]),
-        )
-        table = _replace(
-            table,
-            indexes=(*table.indexes, copied),
-            next_index_id=table.next_index_id + 1,
-            next_column_id=table.next_column_id + len(index.expressions),
-        )
+    for index in shown_indexes(like.table):
+        if index.exclusion or not index.is_constraint:
+            comments = (None if index.exclusion else index.comment, index.index_comment) if "comments" in like.options else (None, None)
+            copied = _replace(index, comment=comments[0], index_comment=comments[1])
+            table = with_copied_index(table, like.table, copied, catalog, "excl" if index.exclusion else "idx")
     return table
+
+
+def with_copied_index(
+    table: TableDescriptor, source: TableDescriptor, index: IndexDescriptor, catalog: Catalog, suffix: str
+) -> TableDescriptor:
+    """Return a table with a copy of another table's index, under a default name with a suffix."""
+    by_name = {column.name: column.column_id for column in table.columns}
+    ids = {column.column_id: by_name[column.name] for column in source.columns if column.name in by_name}
+    computed = {found.column_id: table.next_column_id + at for at, found in enumerate(index.expressions)}
+    named = {found.column_id: output_name(parse_expression(found.text), found.type.name) for found in index.expressions}
+    words = [named.get(part.column_id) or source.column_by_id(part.column_id).name for part in index.columns]
+    words += [source.column_by_id(column_id).name for column_id in index.stored]
+    name = default_name(table.name, index_words(words), suffix, partial(is_relation, table, catalog=catalog))
+    copied = _replace(
+        index,
+        index_id=table.next_index_id,
+        name=name,
+        parent_index="",
+        is_valid=True,
+        is_clustered=False,
+        is_replica_identity=False,
+        columns=tuple([_replace(part, column_id={**ids, **computed}[part.column_id]) for part in index.columns]),
+        stored=tuple([ids[column_id] for column_id in index.stored]),
+        expressions=tuple([_replace(found, column_id=computed[found.column_id]) for found in index.expressions]),
+    )
+    return _replace(
+        table,
+        indexes=(*table.indexes, copied),
+        next_index_id=table.next_index_id + 1,
+        next_column_id=table.next_column_id + len(index.expressions),
+    )

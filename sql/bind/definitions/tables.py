@@ -7,7 +7,7 @@ Not here: UNIQUE, CHECK and foreign keys (`constraints`), which are added to the
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -21,6 +21,7 @@ from dsdb.sql.bind.definitions.constraints import (
 )
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
+from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
@@ -43,7 +44,8 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     UndefinedColumnError,
 )
-from dsdb.sql.parse.schema.constraints import Constraint, ForeignKey, Unique
+from dsdb.sql.parse.schema.constraints import Constraint, ForeignKey, Timing, Unique
+from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.schema.sequences import SequenceOptions
 from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Identity, Nullable, TableElement
 from dsdb.sql.parse.trees import find_all
@@ -141,7 +143,10 @@ class _Column(msgspec.Struct, kw_only=True):
 class _Reader:
     """Reads the elements of a CREATE TABLE, or of ALTER TABLE … ADD to `base`."""
 
-    def __init__(self, name: str, binder: StatementBinder, base: TableDescriptor | None = None) -> None:
+    def __init__(self, name: str, binder: StatementBinder, base: TableDescriptor | None = None, *, is_partitioned: bool = False) -> None:
+        self._is_partitioned = is_partitioned or (base is not None and base.partition_key is not None)
+        self.inherited: Mapping[str, ColumnDescriptor] = {}
+        """The columns of a new partition, which the elements only add clauses to."""
         self._name, self._binder, self._base = name, binder, base
         self._columns: list[_Column] = []
         self._table = TableDefinition(name=name)
@@ -154,8 +159,8 @@ class _Reader:
             constraints += self._column(element) if isinstance(element, ColumnDefinition) else [element]
         for constraint in constraints:
             match constraint:
-                # A DEFERRABLE key is a secondary index.
-                case Unique(is_key=True) if not constraint.timing.is_deferrable:
+                # A DEFERRABLE key is a secondary index, and so is that of a partitioned table.
+                case Unique(is_key=True) if not (constraint.timing.is_deferrable or self._is_partitioned):
                     self._primary_key(constraint)
                 case _:
                     others.append(constraint)
@@ -181,6 +186,10 @@ class _Reader:
         column_type = self._binder.database.keyed(self._binder.names.collated(serial or self._binder.type_named(new.type), new.collation))
         check_storable(name, column_type)
         column = _Column(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
+        if name in self.inherited:
+            column.descriptor = self.inherited[name]
+            if any(isinstance(clause, Default) for clause in new.clauses):
+                column.change(default=None, identity=None)
         if new.compression is not None:
             column.change(compression=checked_compression(new.compression, column_type))
         if serial is not None:
@@ -190,7 +199,7 @@ class _Reader:
         for clause in new.clauses:
             match clause:
                 case Nullable():
-                    column.change(nullable=clause.is_nullable)
+                    column.change(nullable=clause.is_nullable and (name not in self.inherited or column.descriptor.nullable))
                 case Default():
                     self._default(column, clause.expression)
                 case Generated():
@@ -272,8 +281,9 @@ class _Reader:
         while any(column.descriptor.name == name for column in self._columns):
             name += "_"
         hidden = ColumnDescriptor(column_id=0, name=name, type=BIGINT, nullable=False, hidden=True)
-        column = _Column(descriptor=_replace(hidden, identity=IdentityKind(0)))
-        column.sequence = row_id_sequence(f"{self._name}_{name}_seq")
+        column = _Column(descriptor=hidden)
+        if not self._is_partitioned:
+            column.descriptor, column.sequence = _replace(hidden, identity=IdentityKind(0)), row_id_sequence(f"{self._name}_{name}_seq")
         self._columns.append(column)
         self._table = _replace(self._table, key=((name, False),))
 
@@ -344,9 +354,44 @@ def checked_parts(parts: Sequence[str], binder: StatementBinder, *, is_temporary
     return TEMPORARY_SCHEMA, parts[-1]
 
 
-def read_table(name: str, elements: Sequence[TableElement], binder: StatementBinder) -> TableDefinition:
+def read_table(name: str, elements: Sequence[TableElement], binder: StatementBinder, *, is_partitioned: bool = False) -> TableDefinition:
     """Read the elements of a CREATE TABLE.  Raises SqlErrors."""
-    return _Reader(name, binder).read(elements)
+    return _Reader(name, binder, is_partitioned=is_partitioned).read(elements)
+
+
+def read_partition(
+    name: str, elements: Sequence[TableElement], parent: TableDescriptor, binder: StatementBinder, *, is_partitioned: bool
+) -> TableDefinition:
+    """Read the elements of CREATE TABLE … PARTITION OF.  A leaf also gets the primary key of its parent.  Raises SqlErrors."""
+    reader, given = _Reader(name, binder, is_partitioned=is_partitioned), dict[str, ColumnDefinition]()
+    reader.inherited = {column.name: inherited_column(column) for column in parent.columns if not column.hidden}
+    for each in [each for each in elements if isinstance(each, ColumnDefinition)]:
+        if each.name not in reader.inherited:
+            raise UndefinedColumnError(f'column "{each.name}" does not exist', position=each.position)
+        if given.setdefault(each.name, each) is not each:
+            raise DuplicateColumnError(f'column "{each.name}" specified more than once', position=each.position)
+        if any(isinstance(clause, Identity | Generated) for clause in each.clauses):
+            raise FeatureNotSupportedError("identity and generated columns are not supported on partitions", position=each.position)
+    columns = [given.get(each) or ColumnDefinition(name=each, type=exp.DataType(this=exp.DType.TEXT)) for each in reader.inherited]
+    constraints = [each for each in elements if not isinstance(each, ColumnDefinition)]
+    if (key := parent.declared_key) is not None and key.unique and not is_partitioned:
+        names = [
+            tuple([ColumnName(parent.column_by_id(each).name) for each in ids])
+            for ids in ([part.column_id for part in key.columns], key.stored)
+        ]
+        constraints.append(
+            Unique(
+                name=None,
+                is_key=True,
+                columns=names[0],
+                included=names[1],
+                nulls_distinct=True,
+                method="btree",
+                parameters=(),
+                timing=Timing(False, False),
+            )
+        )
+    return reader.read([*columns, *constraints])
 
 
 def read_addition(table: TableDescriptor, element: TableElement, binder: StatementBinder) -> TableDefinition:

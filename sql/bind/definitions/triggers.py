@@ -92,6 +92,8 @@ def _transition_names(statement: CreateTriggerStatement, table: TableDescriptor)
             raise FeatureNotSupportedError("ROW variable naming in the REFERENCING clause is not supported", hint=hint)
         if table.is_view:
             raise WrongObjectTypeError(f'"{table.name}" is a view', detail="Triggers on views cannot have transition tables.")
+        if statement.is_row and (table.partition_key is not None or table.partition_of is not None):
+            raise FeatureNotSupportedError("ROW triggers with transition tables are not supported on partitioned tables and partitions")
         if statement.timing != AFTER:
             raise InvalidObjectDefinitionError("transition table name can only be specified for an AFTER trigger")
         if TRUNCATE in statement.commands:

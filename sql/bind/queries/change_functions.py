@@ -30,6 +30,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.types.sql_type import BIGINT, TEXT, UNKNOWN
 
 CHANGE, TIMESTAMP = "_change", "_timestamp"
@@ -84,6 +85,7 @@ def bind_changes(state: QueryState, node: exp.Expr) -> FromItem:
     if not 2 <= len(arguments) <= 3 or not isinstance(arguments[0], exp.Column):
         raise UndefinedFunctionError(f"{name} takes a table and one or two moments", position=position_of(node.this))
     stored = _table(state, arguments[0])
+    refuse_partitioned(stored, f"{name}()")
     table = with_change(stored)
     positions = {state.engine_name(): position for position in range(len(table.columns))}
     moments = [_moment(state, argument) for argument in arguments[1:]]

@@ -32,7 +32,10 @@ from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.collations import present_locale
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, note_since, sighting_of
+from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.dependencies import whole_database
@@ -43,6 +46,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names, schema_name
 from dsdb.sql.catalog.stored.indexed_routines import has_indexed_ids
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import (
     AmbiguousColumnError,
@@ -61,10 +65,13 @@ from dsdb.sql.functions.row_ids import ROW_ID
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.table.partitions.tree import PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.collation import C_COLLATION
 from dsdb.sql.types.sql_type import DOUBLE
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""
@@ -212,7 +219,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         raise ObjectNotInStateError(
             f'materialized view "{table.name}" has not been populated', hint="Use the REFRESH MATERIALIZED VIEW command."
         )
-    source = base_source(state, table)
+    source = base_source(state, table, is_only=bool(node.args.get("only")))
     source.policy = state.row_policy(source, (SELECT,))
     state.sources.append(source)
     if node.args.get("sample") is not None:
@@ -221,6 +228,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     if SHOWS_HIDDEN.is_on(node):
         columns = with_hidden(columns, table)
     relation = _named_relation(state, node, table, columns, reference)
+    relation = relation if source.tree is None else msgspec.structs.replace(relation, operands=source.operands)
     # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
     filterable = () if is_given(table) else (source,)
     return FromItem(tree=source.item(), relations=(relation,), visible=relation.columns, filterable=filterable)
@@ -236,8 +244,8 @@ def with_hidden(columns: Sequence[RelationColumn], table: TableDescriptor) -> tu
     return tuple([msgspec.structs.replace(each, name=hidden_name(own), hidden=False) for each, own in zip(columns, table.columns)])
 
 
-def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:
-    """Make a new use of a table, with engine names for all its columns."""
+def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = False) -> BaseSource:
+    """Make a new use of a table, with engine names for all its columns.  is_only: without its partitions."""
     positions = {state.engine_name(): position for position in range(len(table.columns))}
     # The texts of the catalogue keep their order in all databases.
     is_in_c = present_locale() is not None and is_virtual(table)
@@ -255,9 +263,24 @@ def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:
     )
     source = BaseSource(state.input_name(), table, positions)
     source.columns, source.access, source.is_in_policy = columns, state.row_access, bool(state.policy_tables)
-    if has_indexed_ids(table):
+    if not is_only and (tree := partition_tree(table, state.catalog)) is not None:
+        source.tree, source.operands = tree, _bound_operands(state, tree, columns)
+    if has_indexed_ids(table) or (source.tree is not None and source.tree.memo(_has_indexed_ids)):
         source.names = Names(whole_database(state.catalog, table.database_id), state.database_id, state.database, ())
     return source
+
+
+def _has_indexed_ids(tree: PartitionTree) -> bool:
+    return any(map(has_indexed_ids, tree.leaves))
+
+
+def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[RelationColumn, ...]) -> list[exp.Expr]:
+    """Bind the parts of partition keys as the keys of indexes are bound: alike for all sessions, and without rights."""
+    scope, context = QueryScope((Relation(alias=tree.table.name, columns=columns),), columns), state.context.within(Use.INDEX_KEY.value)
+    context.is_fixed, context.access = True, None
+    with in_formats(DEFAULT_FORMATS):
+        texts = [quoted_name(operand.text) if operand.is_column else operand.text for operand in tree.operands]
+        return [bind_scalar(stored_tree(text, Use.INDEX_KEY, tree.table, state.names), scope, context) for text in texts]
 
 
 def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> exp.Expr:
@@ -272,7 +295,7 @@ def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> exp.E
     if sample.args.get("seed") is None:
         return compare(exp.LT, make_call("*", [make_call("random", [], None), constant(100.0, DOUBLE)], None), percent)
     seed = coerce(state.scalar(sample.args["seed"], QueryScope((), ()), Clause.FUNCTION), DOUBLE)
-    key = [source.columns[at] for at in rows_of(source.table).key_positions]
+    key = [source.columns[at] for at in (source.tree or rows_of(source.table)).key_positions]
     row_id = call_by_key(ROW_ID, [column_node(each.engine_name, each.type, nullable=False) for each in key], TID, nullable=False)
     return compare(exp.LT, make_call("SAMPLE_PERCENT", [row_id, seed], None), percent)
 

@@ -24,6 +24,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.table.table_rows import rows_of
 
@@ -122,9 +123,9 @@ class _Locking:
             access.check(table, Right.UPDATE)
         policies = [source.policy, self._state.row_policy(source, (UPDATE,))]
         source.policy = conjunction([policy for policy in policies if policy is not None])
-        found = [source.columns[position] for position in rows_of(table).key_positions]
-        key = tuple([column(each.engine_name, each.type, nullable=False) for each in found])
-        yield RowLock(table, source.input_name, key, self._wait, _STRENGTHS[self._words])
+        found = [source.columns[position] for position in (source.tree or rows_of(table)).key_positions]
+        key = (*map(copy_of, source.operands), *[column(each.engine_name, each.type, nullable=each.nullable) for each in found])
+        yield RowLock(table, source.input_name, key, self._wait, _STRENGTHS[self._words], source.tree)
 
     def _checked(self, body: Query) -> Select:
         """Refuse a query whose rows are not those of its tables."""

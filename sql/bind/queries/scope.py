@@ -40,6 +40,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import Origin, origins_of
+from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.sql_type import SqlType
@@ -112,6 +113,8 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """The named type of its rows, or the table or view that has it."""
     table: TableDescriptor | None = None
     """The table whose system columns it has.  Its columns are then those of that table, in their order."""
+    operands: Sequence[exp.Expr] | None = None
+    """Of a partitioned table: the scalars that decide the partition of a row."""
     is_written: bool = False
     """Whether the statement writes it."""
     is_version: bool = False
@@ -168,6 +171,10 @@ class BaseSource:
         """Finds the users' objects in its indexes, if they have any."""
         self.index_id: int | None = None
         """The covering index that the optimiser has chosen for the engine's scan."""
+        self.tree: PartitionTree | None = None
+        """The partitions whose rows it has."""
+        self.operands: Sequence[exp.Expr] = ()
+        """Those of that tree, bound."""
 
     @property
     def is_stored(self) -> bool:
@@ -348,7 +355,7 @@ class QueryScope:
                 key = [relation.columns[at].scope_column() for at in rows_of(table).key_positions]
                 is_returned = relation.is_written and scope.clause_without_aggregates == "RETURNING"
                 action = None if relation.action is None else relation.action.scope_column()
-                return TableRow(table_id=table.table_id, key=key, is_returned=is_returned, action=action)
+                return TableRow(table_id=table.table_id, key=key, is_returned=is_returned, action=action, operands=relation.operands)
             if qualifiers and named:
                 break
         return None

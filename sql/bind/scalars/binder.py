@@ -68,6 +68,8 @@ class TableRow(msgspec.Struct, frozen=True, kw_only=True):
     key: Sequence[ScopeColumn]
     is_returned: bool
     action: ScopeColumn | None
+    operands: Sequence[exp.Expr] | None = None
+    """As of `Relation`."""
 
 
 class Scope(Protocol):

@@ -173,15 +173,29 @@ def _integers(arguments: Sequence[exp.Expr], type_: SqlType) -> exp.Expr:
 
 
 def _partition_ancestors(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
-    """Bind the list of the tables that a partition belongs to.  There are no partitions, so it is empty."""
-    return [("", _integers([constant(1, INT), constant(0, INT)], INT))]
+    """Bind the list of a partition and the tables that it belongs to."""
+    found = make_call("PARTITION_ANCESTORS", [_relation_oid(name, arguments, position)], position)
+    return [("relid", cast(_items(found), REGCLASS, explicit=True))]
+
+
+def _partition_tree(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    oid = _relation_oid(name, arguments, position)
+    relid, parent, is_leaf, level = [_items(make_call("PARTITION_TREE", [copy_of(oid), constant(at, INT)], position)) for at in range(4)]
+    is_leaf = cast(cast(is_leaf, INT, explicit=True), BOOL, explicit=True)
+    relid, parent = [cast(each, REGCLASS, explicit=True) for each in (relid, parent)]
+    return [("relid", relid), ("parentrelid", parent), ("isleaf", is_leaf), ("level", cast(level, INT, explicit=True))]
+
+
+def _relation_oid(name: str, arguments: list[exp.Expr], position: int | None) -> exp.Expr:
+    if len(arguments) != 1:
+        raise _no_such_function(name, arguments, position)
+    return coerce(coerce(arguments[0], REGCLASS), OID)
 
 
 _WITHOUT_ROWS = {
-    "pg_partition_tree": {"relid": REGCLASS, "parentrelid": REGCLASS, "isleaf": BOOL, "level": INT},
     "pg_extension_update_paths": dict.fromkeys(("source", "target", "path"), TEXT),
 }
-"""The columns of functions that never return a row: no table has partitions, and each extension has one version."""
+"""The columns of functions that never return a row: each extension has one version."""
 
 
 def _without_rows(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
@@ -351,6 +365,7 @@ def _of_search(name: str, arguments: list[exp.Expr], position: int | None) -> Co
 SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] = {
     "generate_series": _series,
     "pg_partition_ancestors": _partition_ancestors,
+    "pg_partition_tree": _partition_tree,
     **dict.fromkeys(_WITHOUT_ROWS, _without_rows),
     "pg_tablespace_databases": _tablespace_databases,
     "pg_listening_channels": _listening_channels,

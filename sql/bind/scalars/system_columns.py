@@ -3,7 +3,7 @@
     ctid        ROW_ID(key)                  equal for all versions of a row, and different for all rows
     xmin        ROW_VERSION(table, key)      the timestamp at which the row's version was committed
     xmax        CASE of the action           in RETURNING of an INSERT: 0 for a new row, 1 for one that ON CONFLICT has updated
-    tableoid    a constant
+    tableoid    a constant                   for a partitioned table, the partition that the row's values lead to
 
 Invariants:
 - A column that a user has given one of these names comes first.
@@ -12,7 +12,19 @@ Invariants:
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_by_key, call_of, case_of, column, constant, mark, null_test, nullable_of, type_of
+from dsdb.sql.bind.bound import (
+    arguments_of,
+    call_by_key,
+    call_of,
+    case_of,
+    column,
+    constant,
+    mark,
+    null_test,
+    nullable_of,
+    session_number,
+    type_of,
+)
 from dsdb.sql.bind.relational import Quantified, SubQuery, SubQueryKind
 from dsdb.sql.bind.rewriting import has_query, has_volatile
 from dsdb.sql.bind.scalars.binder import TableRow
@@ -21,6 +33,7 @@ from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.row_ids import KEY_PART, KEY_PARTS, ROW_ID, WHOLE_INTEGER, is_integer_key
+from dsdb.sql.functions.sessions.catalog_functions import PARTITION_OID
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, array_of
@@ -34,10 +47,16 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> exp.Ex
     if current_notes() is not None:
         raise FeatureNotSupportedError(f'system column "{name}" is not supported in a stored definition', position=position)
     key = [column(each.engine_name, each.type, nullable=each.nullable, position=position) for each in row.key]
+    if row.operands is not None and name != "tableoid":
+        hint = "Name the partition, or use the primary key."
+        raise FeatureNotSupportedError(f'system column "{name}" is not supported for a partitioned table', hint=hint, position=position)
     if name == "ctid":
         return call_by_key(ROW_ID, key, TID, nullable=nullable_of(key[0]))
     if name == "tableoid":
         oid = constant(object_oid(row.table_id), OID)
+        if row.operands is not None:
+            arguments = [constant(row.table_id, BIGINT), *map(copy_of, row.operands), session_number()]
+            oid = call_by_key(PARTITION_OID, arguments, OID, nullable=False)
         return case_of([(null_test(key[0]), constant(None, OID))], oid, OID) if nullable_of(key[0]) else oid
     if name == "xmin":
         if row.is_returned:

@@ -19,11 +19,11 @@ from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.parse.rights.grants import GrantStatement
 from dsdb.sql.parse.rights.policies import PolicyStatement
 from dsdb.sql.parse.schema.alter_actions import SetSchema
-from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
 from dsdb.sql.parse.schema.indexes import CreateIndexStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.objects import CommentStatement
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement
-from dsdb.sql.parse.schema.tables import TruncateStatement
+from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
 from dsdb.sql.parse.schema.user_types import AlterTypeStatement
 from dsdb.sql.parse.schema.views import RefreshStatement
 
@@ -56,6 +56,10 @@ def _altered(tree: object) -> _Names:
     match tree:
         case AlterStatement() | AlterSequenceStatement() | CommentStatement() | ReindexStatement() | RefreshStatement():
             return [tree.name]
+        case AlterPartitions():
+            return [tree.name, tree.partition]
+        case CreateTableStatement(parent=parent) if parent:
+            return [parent]
         case DropIndexStatement():
             return tree.names
         case _ if isinstance(tree, CreateIndexStatement | PolicyStatement):

@@ -27,11 +27,11 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetStatistics,
     ValidateConstraint,
 )
-from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
 from dsdb.sql.parse.schema.constraints import ForeignKey
 from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentStatement, DropObjects
-from dsdb.sql.parse.schema.tables import TruncateStatement
+from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
 from dsdb.sql.parse.session.transactions import LockStatement
@@ -57,6 +57,8 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
             yield from _of_query(bound, names)
         case Explain():
             yield from _stronger(bound.statement, names)
+        case CreateTable(partition=CreateTableStatement(parent=parent)):
+            yield from [(each, LockMode.ACCESS_EXCLUSIVE) for each in [_table_of(parent, names)] if each is not None]
         case Declare() | CreateTable():
             yield from _stronger(bound.query, names)
         case DropObjects(cascade=True, tag="DROP SCHEMA"):
@@ -109,6 +111,8 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.name]
         case AlterStatement():
             return max(map(_of_action, bound.actions), default=LockMode.ACCESS_EXCLUSIVE), [bound.name]
+        case AlterPartitions():
+            return LockMode.SHARE_UPDATE_EXCLUSIVE if bound.is_index else LockMode.ACCESS_EXCLUSIVE, [bound.name, bound.partition]
         case AnalyzeStatement():
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [name for name, _ in bound.tables]
         case CommentStatement(kind="TABLE" | "COLUMN" | "VIEW"):

@@ -19,13 +19,14 @@ from dsdb.sql.bind.relational import Modify, Output, Query, Select, ValuesList
 from dsdb.sql.bind.rewriting import column_names, with_scalars_rewritten
 from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
+from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
 from dsdb.sql.bind.writes.replica_identity import check_replica_identity
 from dsdb.sql.bind.writes.row_versions import RowVersions, may_use_versions
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer, check_default
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
-from dsdb.sql.catalog.policies import INSERT, SELECT, UPDATE
+from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
@@ -171,6 +172,8 @@ class WriteBinder:
             returns_versions=bool(self._versions),
             is_statement=not isinstance(self._node.parent, exp.CTE),
             triggers=bind_triggers(self.table, self.binder, {action.command for action in performed}, positions),
+            partitions=bind_partitions(self.target, self.binder),
+            bounds=None if command == DELETE else bind_bounds(self.target, self.binder),
             **more,
         )
         outputs = tuple([Output(column.engine_name, value) for column, value in self.outputs])

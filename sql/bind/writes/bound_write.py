@@ -23,6 +23,7 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.sql.bind.relational import Modify
+from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.bind.writes.target_table import RowRules, Target
 from dsdb.sql.bind.writes.triggers import BoundTriggers
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
@@ -81,6 +82,8 @@ class Conflict(NamedTuple):
     excluded: tuple[str, ...] = ()
     checks_inserted_only: bool = False
     """Whether constraints and policies hold only for the proposed rows that are inserted, and not for all as in PostgreSQL."""
+    has_target: bool = True
+    """False if it names no index, so that it also means those that only a partition has."""
 
 
 class Write(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,6 +105,10 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a join may give a row of the table several times."""
     conflict: Conflict | None = None
     triggers: BoundTriggers | None = None
+    partitions: PartitionKeys | None = None
+    """Of a partitioned table: they lead each row to its leaf."""
+    bounds: PartitionKeys | None = None
+    """Of a partition: they tell whether it admits a row."""
 
     @property
     def table(self) -> TableDescriptor:
@@ -112,6 +119,11 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     def deletes(self) -> bool:
         """Whether an action deletes rows."""
         return any(action.command == DELETE for action in self.actions)
+
+    @property
+    def key_of(self) -> Callable[[Row], bytes]:
+        """The function that returns the key of a stored row, which the other columns of the source may follow."""
+        return self.target.rows.key if self.partitions is None else self.partitions.key_of
 
     def versions(self, command: str, old: Row, written: Row) -> Row:
         """Return the old row, the new row and the action (`row_versions`), if RETURNING uses these."""

@@ -1,5 +1,7 @@
 """Binds ON CONFLICT: the unique indexes that it names, and DO UPDATE over the existing row and `excluded`, the proposed one."""
 
+from collections.abc import Sequence
+
 import msgspec
 from sqlglot import exp
 
@@ -27,11 +29,11 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     """Bind ON CONFLICT.  Raises SqlErrors."""
     refuse_clauses(node, "expressions", "action", "conflict_keys", "constraint", "where", "index_predicate")
     arbiters, relation = _arbiters(write, node), write.relation
-    if any(index.index.is_deferrable for index in arbiters):
-        raise ObjectNotInStateError("ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
+    check_arbiters(arbiters)
     checks_inserted_only = CHECKS_INSERTED_ONLY.is_on(node)
     if node.args["action"].name.upper() == "DO NOTHING":
-        return Conflict(arbiters, checks_inserted_only=checks_inserted_only)
+        has_target = bool(node.args.get("conflict_keys") or node.args.get("constraint"))
+        return Conflict(arbiters, checks_inserted_only=checks_inserted_only, has_target=has_target)
     if not node.args.get("conflict_keys") and not node.args.get("constraint"):
         raise SqlSyntaxError(
             "ON CONFLICT DO UPDATE requires inference specification or constraint name",
@@ -55,10 +57,16 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     return Conflict(arbiters, action, tuple([each.name for each in proposed.values()]), checks_inserted_only)
 
 
+def check_arbiters(arbiters: Sequence[IndexEntries]) -> None:
+    """Raise ObjectNotInStateError if one of some indexes is deferrable."""
+    if any(index.index.is_deferrable for index in arbiters):
+        raise ObjectNotInStateError("ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
+
+
 def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
     """Return the unique indexes and EXCLUDE constraints that a clause names.  Raises UndefinedObjectError, InvalidColumnReferenceError."""
     table, constraint = write.table, node.args.get("constraint")
-    indexes = (write.writer.primary, *write.writer.secondary)
+    indexes = [index for index in (write.writer.primary, *write.writer.secondary) if index.index.is_valid]
     unique = [index for index in indexes if index.is_unique or index.is_deferrable or index.is_exclusive]
     if constraint is not None:
         named = [index for index in unique if index.index.name == constraint.name and (index.is_primary or index.index.is_constraint)]

@@ -33,6 +33,8 @@ def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[exp.E
     state, table, source = write.state, write.table, write.relation.source
     if table.is_view or state.is_definition or state.computed is None:
         raise FeatureNotSupportedError(f"WHERE CURRENT OF is not supported {'on a view' if table.is_view else 'in a stored body'}")
+    if table.partition_key is not None:
+        raise FeatureNotSupportedError("WHERE CURRENT OF is not supported on a partitioned table", hint="Use the primary key.")
     name = state.scalar(cursor, QueryScope((), ()), Clause.WHERE) if VARIABLE.is_on(cursor) else constant(cursor.name, TEXT)
     arguments = [coerce(name, TEXT, CastContext.ASSIGNMENT), constant(table.table_id, BIGINT), constant(table.name, TEXT)]
     conditions: list[exp.Expr] = []

@@ -7,6 +7,7 @@ from dsdb.sql.bind.bound import Scalar, column, constant
 from dsdb.sql.bind.writes.actions import policy_violation
 from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
+from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_default, bind_writer
 from dsdb.sql.bind.writes.triggers import BoundTriggers, as_owner, bind_triggers
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
@@ -111,4 +112,6 @@ def _write(
         is_returning=False,
         is_statement=True,
         triggers=triggers,
+        partitions=bind_partitions(target, binder),
+        bounds=None if action.command == DELETE else bind_bounds(target, binder),
     )

@@ -21,7 +21,7 @@ from dsdb.sql.text.names import quoted_name
 def upsert_statement(name: TableName, target: Target, positions: Sequence[int]) -> ParsedStatement:
     """Return an INSERT of the columns at some positions, with two rows in place of the client's.  Raises InvalidColumnReferenceError."""
     _check_key(target, positions)
-    names, key = [quoted_name(column.name) for column in target.table.columns], target.rows.key_positions
+    names, key = [quoted_name(column.name) for column in target.table.columns], _key_positions(target)
     changes = ", ".join([f"{names[at]} = excluded.{names[at]}" for at in positions if at not in key])
     row = ", ".join(["NULL"] * len(positions))
     text = (
@@ -35,12 +35,18 @@ def upsert_statement(name: TableName, target: Target, positions: Sequence[int]) 
     return ParsedStatement(text=text, tree=tree)
 
 
+def _key_positions(target: Target) -> Sequence[int]:
+    table = target.table
+    index = table.primary if table.partition_key is None else table.declared_key or table.primary
+    return [table.columns.index(table.column_by_id(part.column_id)) for part in index.columns]
+
+
 def _check_key(target: Target, positions: Sequence[int]) -> None:
-    table, key = target.table, target.rows.key_columns()
+    table, key = target.table, [target.table.columns[at] for at in _key_positions(target)]
     if not key or any(column.hidden for column in key):
         message = f'cannot upsert into "{table.name}": it has no primary key'
         raise InvalidColumnReferenceError(message, hint="Add one with ALTER TABLE, or use INSERT ... ON CONFLICT with a unique index.")
-    for position, column in zip(target.rows.key_positions, key):
+    for position, column in zip(_key_positions(target), key):
         if position not in positions:
             message = f'cannot upsert into "{table.name}": the data lacks column "{column.name}" of the primary key'
             raise InvalidColumnReferenceError(message, hint="Rows are matched by all columns of the primary key.")

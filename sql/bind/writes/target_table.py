@@ -257,19 +257,19 @@ class RowRules:
                 column = self._table.columns[position]
                 error: SqlError = NotNullViolationError(
                     f'null value in column "{column.name}" of relation "{self._table.name}" violates not-null constraint',
-                    detail=self._spelled(row),
+                    detail=self.spelled(row),
                 )
                 raise concerning(error, self._table, column=column.name)
         for name, holds in self._checks:
             if holds(row, parameters) is False:
                 error = CheckViolationError(
                     f'new row for relation "{self._table.name}" violates check constraint "{name}"',
-                    detail=self._spelled(row),
+                    detail=self.spelled(row),
                 )
                 raise concerning(error, self._table, constraint=name)
         return row
 
-    def _spelled(self, row: Sequence[Datum]) -> str | None:
+    def spelled(self, row: Sequence[Datum]) -> str | None:
         """Return the detail of an error about a row, as far as the user may read it."""
         if not self._shown:
             return None

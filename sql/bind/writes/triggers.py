@@ -42,9 +42,12 @@ class BoundTriggers(NamedTuple):
 
 
 def bind_triggers(
-    table: TableDescriptor, binder: TableBinder, commands: Collection[str], assigned: Collection[int] = ()
+    table: TableDescriptor, binder: TableBinder, commands: Collection[str], assigned: Collection[int] = (), *, only_rows: bool = False
 ) -> BoundTriggers | None:
-    """Bind the triggers for some commands; None if there are none.  assigned: positions of the columns in SET."""
+    """Bind the triggers for some commands; None if there are none.  assigned: positions of the columns in SET.
+
+    The row triggers of a partitioned table fire as those of its leaves.
+    """
     if not table.triggers:
         return None
     updated = _updated_columns(table, assigned, binder)
@@ -52,6 +55,7 @@ def bind_triggers(
         (trigger, command)
         for trigger in table.triggers
         if trigger.firing.holds(is_replica=binder.is_replica)
+        if (table.partition_key is None if trigger.is_row else not only_rows)
         for command in trigger.commands
         if command in commands and (command != UPDATE or _is_concerned(trigger, table, updated))
     ]

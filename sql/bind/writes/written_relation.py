@@ -82,7 +82,7 @@ class WrittenRelation:
         reference = reference_of(node)
         referenced = None if reference is None else state.catalog.table_by_id(reference.table_id)
         self.named = referenced or find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
-        columns, alias = self._open(self.named), node.alias
+        columns, alias = self._open(self.named, node), node.alias
         if SHOWS_HIDDEN.is_on(node):
             columns = with_hidden(columns, self.named)
         if state.is_definition:
@@ -93,16 +93,18 @@ class WrittenRelation:
         qualifier = () if alias else (state.database, schema_name(state.catalog, self.named))
         stored, alias = None if self.named.is_view or reference is not None else self.named, alias or self.named.name
         self.relation = Relation(alias=alias, columns=columns, qualifier=qualifier, row_type=self.named, table=stored, is_written=True)
+        if self.source.tree is not None:
+            self.relation = msgspec.structs.replace(self.relation, operands=self.source.operands)
         self.table = self.source.table
         state.note_names(self.relation)
 
-    def _open(self, table: TableDescriptor) -> tuple[RelationColumn, ...]:
-        """Add the layers of a table or view, and return its columns."""
+    def _open(self, table: TableDescriptor, node: exp.Expr) -> tuple[RelationColumn, ...]:
+        """Add the layers of a table or view, and return its columns.  node: names it."""
         condition = None
         if table.is_view and not replaces_writes(table.triggers, self._command):
             columns, condition = self._open_view(table)
         else:
-            self.source = base_source(self._state, table)
+            self.source = base_source(self._state, table, is_only=bool(node.args.get("only")))
             columns = self.source.columns
         columns = columns_of(table, columns)
         self._layers.append(_Layer(table, self._state.row_access, columns, condition))
@@ -122,7 +124,7 @@ class WrittenRelation:
         below = state.catalog.table_by_id(reference.table_id)
         assert below is not None, "the view is simple"
         with enter_view(state, view):
-            columns = rename_columns(as_referenced(self._open(below), below, reference), node.args.get("alias"), node.name)
+            columns = rename_columns(as_referenced(self._open(below, node), below, reference), node.args.get("alias"), node.name)
             qualifier = () if node.alias else (state.database, reference.schema)
             scope = QueryScope((Relation(alias=node.alias or node.name, columns=columns, qualifier=qualifier),), columns)
             where = query.args.get("where")

@@ -222,7 +222,8 @@ _NAMED_AFTER_METHOD = {
 """The default classes that are not just named after their types."""
 
 
-def _default_name(type_: SqlType, method: str) -> str:
+def default_class(type_: SqlType, method: str) -> str:
+    """Return the name of a type's default class for an access method."""
     if (own := _NAMED_AFTER_METHOD.get((method, entry_of(type_).oid))) is not None:
         return own
     name = "array" if type_.element is not None else "enum" if type_.labels is not None else entry_of(type_).name
@@ -235,7 +236,7 @@ def _default_name(type_: SqlType, method: str) -> str:
 
 def ordering_class(type_: SqlType) -> OperatorClass | None:
     """Return the default class of a type for B-trees."""
-    return OPERATOR_CLASSES.get(("btree", _default_name(type_, "btree")))
+    return OPERATOR_CLASSES.get(("btree", default_class(type_, "btree")))
 
 
 def checked_class(name: str, method: str, type_: SqlType) -> str:
@@ -243,7 +244,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
 
     Raises UndefinedObjectError, DatatypeMismatchError.
     """
-    found, default = OPERATOR_CLASSES.get((method, name)), OPERATOR_CLASSES.get((method, _default_name(type_, method)))
+    found, default = OPERATOR_CLASSES.get((method, name)), OPERATOR_CLASSES.get((method, default_class(type_, method)))
     default = default if default is not None and default.is_default else None
     if not name and default is None and ACCESS_METHODS[method].finds_nearest:
         own = (each for each in OPERATOR_CLASSES.values() if (each.method, each.type_oid) == (method, entry_of(type_).oid))
@@ -270,7 +271,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
 
 def has_brin_class(type_: SqlType) -> bool:
     """Tell whether PostgreSQL can index a type by BRIN."""
-    return ("brin", _default_name(type_, "brin")) in OPERATOR_CLASSES
+    return ("brin", default_class(type_, "brin")) in OPERATOR_CLASSES
 
 
 def method_of(index: IndexDescriptor) -> str:
@@ -284,7 +285,7 @@ def shown_method(table: TableDescriptor, index: IndexDescriptor) -> str:
         return "brin"
     if not index.buckets or index is table.primary or index.unique or index.stored or index.other_nulls or len(index.columns) > 1:
         return index.method or "btree"
-    can_hash = ("hash", _default_name(key_types(table, index)[0], "hash")) in OPERATOR_CLASSES
+    can_hash = ("hash", default_class(key_types(table, index)[0], "hash")) in OPERATOR_CLASSES
     return "hash" if can_hash and not index.columns[0].descending else "btree"
 
 
@@ -304,7 +305,7 @@ def check_classes(table: TableDescriptor) -> None:
 def class_names(table: TableDescriptor, index: IndexDescriptor) -> list[str]:
     """Return the name of the operator class for each column of an index's key, also of a default one."""
     method, names = shown_method(table, index), index.operator_classes or repeat("")
-    return [name or _default_name(type_, method) for name, type_ in zip(names, key_types(table, index))]
+    return [name or default_class(type_, method) for name, type_ in zip(names, key_types(table, index))]
 
 
 def class_oids(table: TableDescriptor, index: IndexDescriptor) -> tuple[int, ...]:

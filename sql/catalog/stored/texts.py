@@ -26,6 +26,7 @@ from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, object_oid
+from dsdb.sql.catalog.partitioning import KeyExpression
 from dsdb.sql.catalog.policies import PolicyDescriptor
 
 TYPE_SCHEMA, LABEL_SCHEMA, ROUTINE_SCHEMA, OPERATOR_SCHEMA = "pg_type", "pg_enum", "pg_proc", "pg_operator"
@@ -63,7 +64,7 @@ class Use(enum.Enum):
 
 
 class StoredText(NamedTuple):
-    """A stored text, and the part of a table that has it: the table itself for the query of a view, and for its row TTL."""
+    """A stored text, and the part of a table that has it: the table itself for the query of a view, its partition key and its row TTL."""
 
     use: Use
     text: str
@@ -91,8 +92,13 @@ def with_texts(table: TableDescriptor, changed: Callable[[StoredText], str]) -> 
     def policy(each: PolicyDescriptor) -> PolicyDescriptor:
         return _replace(each, using=optional(Use.POLICY, each.using, each), check=optional(Use.POLICY, each.check, each))
 
+    def computed(each: KeyExpression) -> KeyExpression:
+        return _replace(each, text=changed(StoredText(Use.INDEX_KEY, each.text, table)))
+
+    key = table.partition_key
     return _replace(
         table,
+        partition_key=key and _replace(key, expressions=tuple(map(computed, key.expressions))),
         columns=tuple(map(column, table.columns)),
         checks=tuple([_replace(each, expression=changed(StoredText(Use.CHECK, each.expression, each))) for each in table.checks]),
         indexes=tuple(map(index, table.indexes)),
@@ -114,6 +120,7 @@ def texts_of(table: TableDescriptor) -> list[StoredText]:
         found += [*[(Use.INDEX_KEY, key.text, index) for key in index.expressions], (Use.INDEX_PREDICATE, index.predicate, index)]
     found += [(Use.POLICY, text, policy) for policy in table.policies for text in (policy.using, policy.check)]
     found += [(Use.TRIGGER, trigger.condition, trigger) for trigger in table.triggers]
+    found += [] if table.partition_key is None else [(Use.INDEX_KEY, key.text, table) for key in table.partition_key.expressions]
     found += [] if table.ttl is None else [(Use.TTL, table.ttl.expression, table)]
     return [StoredText(use, text, holder) for use, text, holder in found if text is not None]
 

@@ -32,7 +32,8 @@ class AnalyzePlan:
                 verb = "vacuum" if statement.is_vacuum else "analyze"
                 self._skipped.append(Notice(f'skipping "{table.name}" --- only its owner can {verb} it', "01000", "WARNING"))
                 continue
-            self._tables.append((table, frozenset(_column(table, column).column_id for column in columns) or _all_columns(table)))
+            for each in binder.catalog.family(table.table_id):
+                self._tables.append((each, frozenset(_column(each, column).column_id for column in columns) or _all_columns(each)))
         if not statement.tables:
             owned = [table for table in binder.catalog.tables(binder.database.database_id) if binder.access.owns(table.owner_id)]
             self._tables = [(table, _all_columns(table)) for table in owned]
@@ -45,7 +46,7 @@ class AnalyzePlan:
         # This may take long, and must not delay schema changes.
         execution.release_catalog()
         statistics, counters = execution.services.statistics, execution.services.cluster.counters
-        for table, counted in self._tables:
+        for table, counted in [pair for pair in self._tables if pair[0].partition_key is None]:
             # A temporary table gets none, and a new one gets them in the background once it is committed.
             with counters.showing(Progress(Command.ANALYZE, execution.session.database, table.table_id, phase="acquiring sample rows")):
                 await statistics.analyze(table, counted)

@@ -24,6 +24,7 @@ from dsdb.sql.parse.admin.cluster import (
 from dsdb.sql.parse.admin.ranges import ConfigureStatement
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT, TEXT
 
@@ -44,6 +45,7 @@ class ClusterCommandPlan:
         if isinstance(statement, ScatterStatement) and statement.table is not None:
             table = find_table(statement.table, binder.catalog, binder.session)
             binder.access.check_owner(table)
+            refuse_partitioned(table, "SCATTER")
             self._span = rows_of(table).span
         elif not isinstance(statement, CancelSessionStatement | ShowClusterStatement):
             check_superuser(binder.access, "administer the cluster")
@@ -96,6 +98,7 @@ class ConfigurePlan:
         if statement.table is not None:
             table = find_table(statement.table, binder.catalog, binder.session)
             binder.access.check_owner(table)
+            refuse_partitioned(table, "CONFIGURE")
             self._ids = table.database_id, table.table_id
         else:
             check_superuser(binder.access, "configure the cluster")

@@ -25,6 +25,7 @@ from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.administration import check_superuser
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.transfer.changefeeds import AlterFeedStatement, CreateFeedStatement, DropFeedStatement, FeedStatement
+from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.types.sql_type import BOOL, INTERVAL
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.timestamp import MAX_TIMESTAMP
@@ -61,6 +62,7 @@ class FeedPlan:
             table = find_table(statement.table, binder.catalog, binder.session)
             if binder.names.schema_of(table).startswith(TEMPORARY_PREFIX):
                 raise FeatureNotSupportedError("a changefeed cannot follow a temporary table")
+            refuse_partitioned(table, "a changefeed")
             self._table_id = table.table_id
         self._database_id = binder.database.database_id
 

@@ -19,6 +19,7 @@ from dsdb.sql.execute.schema.alter.indexes import named_index
 from dsdb.sql.parse.admin.ranges import SplitAtStatement
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.table.index_table import index_table, is_inverted
+from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.plurals import counted
 
@@ -68,6 +69,7 @@ def _stored_table(statement: SplitAtStatement, binder: StatementBinder) -> Table
         if names_of(binder.catalog, binder.session).index(statement.table) is not None:
             raise WrongObjectTypeError(f'"{statement.table[-1]}" is not a table', hint="Use ALTER INDEX.")
         table = find_table(statement.table, binder.catalog, binder.session)
+        refuse_partitioned(table, "SPLIT AT")
         index = table.primary
     elif (found := named_index(statement.table, binder.catalog, binder)) is not None:
         table, index = found

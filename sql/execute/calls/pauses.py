@@ -48,7 +48,7 @@ async def follow_catalog(caller: Execution, locks: int) -> None:
     """
     root, present = caller.root, await present_catalog(caller)
     transaction, base = root.session.transaction, root.held
-    is_same = all(base.table_by_id(each) == present.table_by_id(each) for outer in caller.outwards() for each in outer.tables)
+    is_same = all(base.family(each) == present.family(each) for outer in caller.outwards() for each in outer.tables)
     if transaction is None or not is_same:
         raise DeadlineExceededError("a table was changed while a statement used it")
     try:

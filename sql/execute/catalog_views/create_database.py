@@ -20,6 +20,7 @@ from dsdb.sql.bind.definitions.domains import later_domain_texts
 from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
 from dsdb.sql.bind.definitions.showing.display import display_for_dumps
 from dsdb.sql.bind.definitions.showing.table_text import (
+    attach_texts,
     comment_texts,
     constraints_of,
     create_table_text,
@@ -234,7 +235,11 @@ class _Writer:
                 yield _made("constraint", each, text, needs)
                 checks += [_made("validation", each, validation, needs)] if validation is not None else []
         yield from (_made("constraint", each, text, [each]) for each in self._objects for text in each.later_statements())
-        for each in [each for each in self._objects if isinstance(each, Table)]:
+        for each, table, _ in forms:
+            yield from (_made("constraint", each, text, [each]) for text in attach_texts(table, catalog))
+        # A partition may change how the triggers of its parent fire.
+        holders = [each for each in self._objects if isinstance(each, Table)]
+        for each in sorted(holders, key=lambda each: len(catalog.ancestors(each.object_id))):
             yield from (_made("trigger", each, text, [each]) for text in trigger_texts(each.held, catalog))
         yield from self._comments()
         for each, table, _ in forms:

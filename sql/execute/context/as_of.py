@@ -70,17 +70,26 @@ async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read
     """
     if execution.may_use_indexes():
         return  # the catalogue has not changed since
-    for table_id in table_ids:
-        present = execution.catalog.table_by_id(table_id)
-        before = None if present is None or present.is_view else await read_table(execution.txn, table_id)
-        if present is None or before is None:
+    for named, present in [(family[0], each) for family in map(execution.catalog.family, table_ids) for each in family]:
+        table_id = present.table_id
+        before = None if present.is_view else await read_table(execution.txn, table_id)
+        if before is None:
+            continue
+        if before.partition_key and present.partition_key and before.partition_key.moves != present.partition_key.moves:
+            raise ObjectNotInStateError(
+                f'the rows that table "{present.name}" had then cannot be queried: a partition was attached, detached or dropped since',
+                hint="Query the partitions by their names.  BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
+            )
+        if present.partition_key is not None:
             continue
         if before.primary.index_id != present.primary.index_id:
             raise ObjectNotInStateError(
                 f'the rows that table "{present.name}" had then cannot be queried: it was emptied by TRUNCATE or written anew since',
                 hint="BACKUP ... AS OF SYSTEM TIME still reads them.",
             )
-        if lacking := lacking_columns(before, present, read_columns.get(table_id, ())):
+        names = {each.name for each in named.columns if each.column_id in read_columns.get(named.table_id, ())}
+        read = [each.column_id for each in present.columns if each.name in names]
+        if lacking := lacking_columns(before, present, read):
             then = await execution.txn.read_timestamp()
             found = await table_versions(execution.services.begin, table_id, then, execution.catalog.known_from)
             versions = [*(table for _, table in found if table is not None), present]

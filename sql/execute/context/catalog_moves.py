@@ -19,7 +19,7 @@ Invariants:
 Not here: how a schema change waits for running writes before it begins (`locks.writers`).
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from copy import copy
 
 from dsdb.sql.catalog.catalog import Catalog
@@ -72,12 +72,10 @@ def _is_concerned(execution: Execution, dependencies: RecordingCatalog, newest: 
     return _has_changed(execution.used_tables, execution.held, newest) or not dependencies.is_unchanged_in(with_draft)
 
 
-def _has_changed(tables: Iterable[int], first: Catalog, later: Catalog) -> bool:
-    """Tell whether one of some tables has another descriptor, or a new fence."""
-    return any(
-        first.table_by_id(table_id) != later.table_by_id(table_id) or later.fences.get(table_id) not in (None, first.fences.get(table_id))
-        for table_id in tables
-    )
+def _has_changed(tables: Collection[int], first: Catalog, later: Catalog) -> bool:
+    """Tell whether one of some tables or their partitions has another descriptor, or a new fence."""
+    has_new_fence = any(fence != first.fences.get(fence.table_id) for fence in later.fences_of(tables))
+    return has_new_fence or any(first.family(table_id) != later.family(table_id) for table_id in tables)
 
 
 def _move(execution: Execution, newest: Catalog) -> None:
@@ -96,7 +94,7 @@ def _move(execution: Execution, newest: Catalog) -> None:
     execution.moves = Moves(newest, left)
 
 
-def check_found(root: Execution, tables: Iterable[int]) -> None:
+def check_found(root: Execution, tables: Collection[int]) -> None:
     """Check that a statement has not moved past a change of the tables of a nested one.  Raises DeadlineExceededError."""
     if root.moves is not None and _has_changed(tables, root.held, root.moves.held):
         raise DeadlineExceededError("a table of a function or trigger was changed while the statement ran")

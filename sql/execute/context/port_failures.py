@@ -70,8 +70,8 @@ def fenced_table(tables: Set[int], catalog: Catalog, txn: Transaction, *, only_r
     if not catalog.fences:
         return None
     owner = txn.describe().attempt
-    fences = [fence for fence in catalog.fences.values() if fence.owner != owner and not (only_reads and fence.admits_readers)]
-    return next((fence.table_id for fence in fences if fence.table_id in tables), None)
+    fences = [fence for fence in catalog.fences_of(tables) if fence.owner != owner and not (only_reads and fence.admits_readers)]
+    return fences[0].table_id if fences else None
 
 
 def check_unfenced(tables: Set[int], catalog: Catalog, txn: Transaction, *, only_reads: bool = False) -> None:

@@ -31,6 +31,7 @@ from dsdb.sql.execute.context.lock_waits import ask_for, lock_timeout_s, timed_o
 from dsdb.sql.execute.context.services import Execution, Services
 from dsdb.sql.execute.locks.lock_rows import Lock, Target, TargetKind, table_lock
 from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError
 
@@ -100,7 +101,7 @@ class LockPlan:
             seen.add((table.table_id, access.role.role_id))
             if not access.rights(table) & _RIGHTS.get(self._statement.mode, _CHANGING):
                 raise denied(table)
-            yield table
+            yield from (table,) if isinstance(name, OnlyName) else execution.catalog.family(table.table_id)
             reader = execution.access if is_on(table.parameters, SECURITY_INVOKER) else access.of_role(table.owner_id)
             below = [execution.catalog.table_by_id(reference.table_id) for reference in table.references if table.is_view]
             rest += [(each, reader) for each in below if each is not None and not each.is_materialized]
@@ -225,8 +226,8 @@ async def check_same_tables(table_ids: Iterable[int], execution: Execution) -> N
         raise TableChangedError("another transaction has changed a table of the statement")
 
 
-def _relation(number: int, catalog: Catalog) -> TableDescriptor | SequenceDescriptor | None:
-    return catalog.table_by_id(number) or catalog.sequence_by_id(number)
+def _relation(number: int, catalog: Catalog) -> Sequence[TableDescriptor] | SequenceDescriptor | None:
+    return catalog.family(number) or catalog.sequence_by_id(number)
 
 
 async def take_implicit(session: SessionState, services: Services, execution: Execution | None = None, *, unused_from: int = -1) -> None:

@@ -23,6 +23,7 @@ from dsdb.sql.catalog.roles import ROOT_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.objects.needs import check_needs
+from dsdb.sql.execute.objects.partitions import check_partition_change
 from dsdb.sql.execute.objects.type_owners import TYPE_FIELDS, check_type_changes
 
 T = TypeVar("T")
@@ -45,6 +46,8 @@ def check_changes(editor: CatalogEditor, session: SessionState) -> None:
     """Check an editor's changes, and set the owner of new objects.  Raises InsufficientPrivilegeError."""
     access = Access(editor.catalog, session.current_user)
     for key, (old, new) in list(editor.changes.items()):
+        if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor):
+            check_partition_change(old, new, editor)
         if isinstance(old or new, RoleDescriptor) or key in editor.excused:
             continue
         if old is not None:

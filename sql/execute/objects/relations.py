@@ -6,15 +6,18 @@ from typing import Self, TypeVar
 import msgspec
 
 from dsdb.sql.bind.definitions.showing.table_text import create_sequence_text
+from dsdb.sql.catalog.catalog import key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.named_types import named_types_of
-from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.rights import kind_of_owned
 from dsdb.sql.catalog.search_path import refuse_system
 from dsdb.sql.catalog.sequence_owners import owning_column
+from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.errors import DuplicateTableError, FeatureNotSupportedError, SqlError, UndefinedTableError, WrongObjectTypeError
-from dsdb.sql.execute.objects.catalog_object import AUTOMATIC, INTERNAL, DescribedObject, Need, Place, need_of
+from dsdb.sql.execute.objects.catalog_object import AUTOMATIC, INTERNAL, CatalogObject, DescribedObject, Need, Place, need_of
+from dsdb.sql.execute.objects.partitions import note_partitions
 from dsdb.sql.execute.objects.type_copies import renew_types
 from dsdb.sql.parse.object_names import ObjectName
 
@@ -75,10 +78,22 @@ class Table(Relation[TableDescriptor]):
         return f"TABLE {self.named(is_qualified=bool(self.schema_id))}" if for_grant else super().written()
 
     def needs(self) -> Iterator[Need]:
-        """Yield its schema.  A view cannot lose a column, so it needs their types."""
+        """Yield its schema, its parent, and what its partition key calls.  A view cannot lose a column, so it needs their types."""
         yield from super().needs()
+        if self.held.partition_of is not None:
+            yield Need(self.held.partition_of.parent_id, AUTOMATIC)
+        for each in () if self.held.partition_key is None else self.held.partition_key.expressions:
+            yield from map(Need, sorted(ids_in(each.text)))
         if self.held.query is not None:
             yield from map(need_of, named_types_of(self.held.columns))
+
+    def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
+        """Yield the foreign keys that refer to the rows of a partition through its parents."""
+        yield from super().unlisted_dependents(objects)
+        above = {each.table_id for each in self.place.catalog.ancestors(self.object_id)} if self.held.referenced_by else ()
+        for each in objects if above else ():
+            if isinstance(key := getattr(each, "held", None), ForeignKeyDescriptor) and key.parent_id in above:
+                yield each
 
     def column_id(self, name: str) -> int | None:
         """Return the id of a visible column."""
@@ -94,6 +109,10 @@ class Table(Relation[TableDescriptor]):
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it, also from the lists of its parents.  These also list a table whose ADD FOREIGN KEY has failed."""
         super().remove(editor)
+        for above in self.place.catalog.ancestors(self.object_id)[:1]:
+            if editor.current(above) is not None:
+                note_partitions(above, editor, may_have_rows=True)
+                editor.excused.add(key_of(above))
         for listing in self.place.catalog.parents_listing(self.object_id):
             if (parent := editor.current(listing)) is not None:
                 children = tuple([child for child in parent.referenced_by if child != self.object_id])

@@ -31,6 +31,7 @@ from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.objects.catalog_object import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject, Need, Place, need_of
+from dsdb.sql.execute.objects.partitions import refuse_key_column
 from dsdb.sql.execute.objects.relations import Table, tables_of
 from dsdb.sql.text.names import quoted_name
 
@@ -160,6 +161,8 @@ class Column(TablePart[ColumnDescriptor]):
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it from its table.  Raises FeatureNotSupportedError for one of the primary key, by which the rows are stored."""
         is_in_key = any(part.column_id == self.held.column_id for part in self.table.primary.columns)
+        if editor.current(self.table) is not None:
+            refuse_key_column(self.table, self.name, editor.catalog, "drop")
         if is_in_key and editor.current(self.table) is not None:
             detail = f"It would drop {self.description}."
             raise FeatureNotSupportedError("CASCADE to a column of a primary key is not supported", detail=detail, hint="Drop it first.")
@@ -250,8 +253,8 @@ class ForeignKey(_Constraint[ForeignKeyDescriptor]):
     FIELD = "foreign_keys"
 
     def needs(self) -> Iterator[Need]:
-        """Yield its table and the parent."""
-        return iter((*super().needs(), Need(self.held.parent_id)))
+        """Yield its table and the parent.  The key of a partitioned table speaks for its copies."""
+        return iter((*super().needs(), Need(self.held.parent_id, AUTOMATIC if self.held.parent_key else NORMAL)))
 
     def needed_columns(self) -> Iterator[Need]:
         """Yield its columns in both tables."""

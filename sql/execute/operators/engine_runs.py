@@ -82,6 +82,11 @@ async def run_strategy(
 
 
 def _count_leaf(execution: Execution, leaf: LeafPlan, rows: int) -> None:
+    if leaf.group is not None:
+        # A stage does not tell in which of several partitions it has read its rows.
+        for each in (leaves := leaf.group.leaves(execution.parameters)):
+            ScanCounter(each, [each.primary] if leaf.access.is_narrowed else ()).note(execution, 1, rows if len(leaves) == 1 else 0)
+        return
     table = execution.catalog.table_by_id(leaf.table.table_id) or leaf.table
     is_indexed = leaf.index is not None or leaf.access.is_narrowed or leaf.keys is not None
     ScanCounter(table, [leaf.table.primary] if is_indexed else (), is_covering=leaf.index is not None).note(execution, 1, rows)

@@ -23,14 +23,14 @@ from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect
 from dsdb.sql.plan.operators import LockedTable, LockRows
 from dsdb.sql.ports.transactions import KeyParts, LockStrength, RowWait
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.table.table_rows import Row, picker, rows_of
+from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
 
 
 def key_finder(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callable[[Row], list[bytes]]:
     """Return the function that gives a row's key in each of some tables."""
     positions = positions_of(columns)
-    finders = [(rows_of(each.table).key_of, picker([positions[name] for name in each.key])) for each in tables]
+    finders = [(each.key_of, picker([positions[name] for name in each.key])) for each in tables]
     return lambda row: [key_of(values(row)) for key_of, values in finders]
 
 

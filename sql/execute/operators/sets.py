@@ -1,10 +1,11 @@
 """Set operations, and the queries of WITH."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
-from itertools import accumulate
+from functools import partial
 
+from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.execute.operators.batching import fill_once
 from dsdb.sql.execute.operators.expressions import Compile
@@ -22,7 +23,7 @@ def compile_append(append: Append, compile_: Compile) -> Producer:
     """Compile UNION ALL."""
     sources = list(map(compile_, append.sources))
     if append.order:
-        return _merging(sources, append, compile_)
+        return partial(merging(append.order, append.columns, compile_), sources)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         for source in sources:
@@ -33,24 +34,30 @@ def compile_append(append: Append, compile_: Compile) -> Producer:
     return produce
 
 
-def _merging(sources: Sequence[Producer], append: Append, compile_: Compile) -> Producer:
+def merging(
+    elements: Sequence[Scalar], columns: Sequence[str], compile_: Compile
+) -> Callable[[Sequence[Producer], Run, Consumer, int], Awaitable[int]]:
     """Merge sorted sources: sort their present batches together, and give the rows up to the end of the first batch that ends."""
-    order = sort_keys(append.order)
-    keys, numbers_of = projecting([element.value for element in order], append.columns, compile_), sorter(order)
+    order = sort_keys(elements)
+    keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
 
-    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+    async def produce(sources: Sequence[Producer], run: Run, consume: Consumer, wanted: int) -> int:
         async with AsyncExitStack() as stack:
             waiting: dict[PulledRows, Sequence[Row]] = {await stack.enter_async_context(PulledRows(each, run)): () for each in sources}
             while wanted > 0:
                 waiting = {source: found for source, rows in waiting.items() if (found := rows or await source.next(wanted))}
                 if not waiting:
                     break
-                rows, ends = [row for batch in waiting.values() for row in batch], list(accumulate(map(len, waiting.values())))
+                rows, owners = (
+                    [row for batch in waiting.values() for row in batch],
+                    [each for each, batch in waiting.items() for _ in batch],
+                )
                 numbers = numbers_of(await keys(rows, run))
-                places = [[number for number in numbers if end - len(batch) <= number < end] for end, batch in zip(ends, waiting.values())]
-                ready = numbers[: min(numbers.index(own[-1]) for own in places) + 1]
-                given = set(ready)
-                waiting = {source: [rows[number] for number in own if number not in given] for source, own in zip(waiting, places)}
+                count = min({owners[number]: at for at, number in enumerate(numbers, start=1)}.values())
+                ready, left = numbers[:count], {source: list[Row]() for source in waiting}
+                for number in numbers[count:]:
+                    left[owners[number]].append(rows[number])
+                waiting = dict(left)
                 wanted = await give([rows[number] for number in ready], run, consume, wanted)
         return wanted
 

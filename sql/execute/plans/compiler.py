@@ -5,6 +5,7 @@ from typing import Any
 
 from dsdb.sql.execute.operators import candidates, engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
 from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.partition_scans import compile_partition_scan
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.execute.operators.virtual_scans import compile_virtual_scan
 from dsdb.sql.execute.writes.mutate import compile_mutate
@@ -14,6 +15,7 @@ from dsdb.sql.plan import operators
 COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = {
     operators.Values: steps.compile_values,
     operators.Scan: scans.compile_scan,
+    operators.PartitionScan: compile_partition_scan,
     operators.VirtualScan: compile_virtual_scan,
     operators.EngineQuery: engine.compile_engine_query,
     operators.Adaptive: engine.compile_adaptive,

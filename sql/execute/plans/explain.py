@@ -59,7 +59,10 @@ class ExplainPlan:
                 seconds = await analysis.run(execution)
             else:
                 await analysis.plan_stages(execution)
-            facts = Facts(tree.names, analysis.stages, analysis.counts, execution.services.runner.node_id)
+            services = execution.services
+            facts = Facts(
+                tree.names, analysis.stages, analysis.counts, services.runner.node_id, execution.parameters, services.statistics.of
+            )
             describer = Describer(facts, has_costs=options.has_costs)
             node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
             stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)

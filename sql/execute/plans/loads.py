@@ -80,7 +80,7 @@ class Loading:
         self._writing.is_counted = are_new
         self._propose, self._rest = steps.cut(Phase.COMPLETE)
         self._check, self._store = self._rest.cut(Phase.STORE)
-        self.can_check_early = self._check.has_columns
+        self.can_check_early = self._check.has_columns and compiled.leaves is None
         """Whether `stage` completes and checks the rows."""
 
     async def write(self, batches: Batches, *, is_many: bool = True) -> int:

@@ -4,7 +4,7 @@ If possible these happen when the rows are fetched (`fetched_rows`).  Otherwise 
 a row that the transaction has changed or deleted since.
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from typing import cast
 
 import pyarrow as pa
@@ -17,10 +17,11 @@ from dsdb.sql.execute.operators.on_demand import RowsOnDemand
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.plans.fetched_rows import FetchedRows
 from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.plan.operators import LockedTable
 from dsdb.sql.plan.tree.effects import with_locked_keys
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import batch_of_rows, rows_of_batch
-from dsdb.sql.table.table_rows import Row, rows_of
+from dsdb.sql.table.table_rows import Row
 
 
 class _InMemory(WaitingBatches):
@@ -48,12 +49,14 @@ async def open_with_effects(plan: QueryPlan, execution: Execution, *, with_keys:
     async for batch in as_batches(first):
         rows.take(rows_of_batch(batch, first.columns))
     keys.rows.extend([tuple([tuple([row[place] for place in of_table]) for of_table in places]) for row in rows])
-    return await _unchanged_rows([row[: len(plan.columns)] for row in rows], keys, plan, execution)
+    return await _unchanged_rows([row[: len(plan.columns)] for row in rows], keys, tables, plan, execution)
 
 
-async def _unchanged_rows(rows: list[Row], found: RowKeys, plan: QueryPlan, execution: Execution) -> tuple[WaitingBatches, RowKeys]:
+async def _unchanged_rows(
+    rows: list[Row], found: RowKeys, tables: Sequence[LockedTable], plan: QueryPlan, execution: Execution
+) -> tuple[WaitingBatches, RowKeys]:
     """Return locked rows one in a batch, so that each is checked when it is fetched."""
-    encoders = [rows_of(table).key_of for table in found.tables]
+    encoders = [table.key_of for table in tables]
     keys = [[key_of(values) for key_of, values in zip(encoders, of_row)] for of_row in found.rows]
     every = list(dict.fromkeys(key for of_row in keys for key in of_row))
     stored, txn = dict(zip(every, await execution.txn.get(every))), execution.txn

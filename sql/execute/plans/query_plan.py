@@ -17,6 +17,7 @@ import pyarrow as pa
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.queries.whole_query import WholeQuery, with_limit
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
 from dsdb.sql.execute.catalog_views.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
 from dsdb.sql.execute.connection.result import Result
@@ -40,6 +41,7 @@ from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.resources.worker_thread import are_short, is_statement_heavy, mark_if_long, mark_statement, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
+from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row
 
 LIMITED_ROWS_MAX = 2
@@ -123,9 +125,15 @@ class QueryPlan:
     def _options(self, execution: Execution) -> Options:
         statistics_of = execution.services.statistics.of
         executor, uses_indexes, reads_past, may_approximate, is_heavy = _tree_key(execution)
-        known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
+        known = {each.table.table_id: statistics_of(each.table) for each in self.query.sources if each.is_stored and each.tree is None}
+        peek = execution.services.statistics.peek
+
+        def of_table(table: TableDescriptor) -> TableStatistics | None:
+            """Planning may run in a thread, where it must not start the survey of a partition."""
+            return known[table.table_id] if table.table_id in known else peek(table)
+
         values = None if is_heavy else execution.parameters
-        return Options(Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], values, may_approximate)
+        return Options(Executor(executor), uses_indexes, reads_past, of_table, values, may_approximate)
 
     def _known_tree(self, execution: Execution) -> CompiledTree | None:
         """Return the operators of an earlier run with similar values, unless statistics have changed since."""

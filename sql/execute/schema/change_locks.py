@@ -34,10 +34,11 @@ from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.errors import FeatureNotSupportedError, SerializationError
 from dsdb.sql.execute.context.lock_waits import lock_timeout_s, timed_out
-from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.context.table_locks import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
 from dsdb.sql.execute.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, sequence_lock, table_lock
 from dsdb.sql.execute.objects.ownership import checked
+from dsdb.sql.execute.objects.partitions import changes_partitions
 from dsdb.sql.execute.schema.writers import wait_for_holders
 from dsdb.sql.ports.transactions import Isolation, StatementRetryError
 
@@ -134,6 +135,8 @@ async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T]], execution
 
     async def locked_edit(editor: CatalogEditor) -> T:
         result = await checked_edit(editor)
+        if changes_partitions(editor.changes):
+            raise BlockNeededError
         await check_locked({**editor.missing_listings(), **editor.changes}, execution)
         return result
 

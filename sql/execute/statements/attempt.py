@@ -147,7 +147,7 @@ async def _check_open(cached: CachedPlan, execution: Execution) -> None:
     """Raise FencedTableError if a statement must wait for a fence.  A query need not if its timestamp precedes the change."""
     catalog, read_ts = execution.catalog, execution.txn.read_ts
     only_reads = not cached.plan.is_writing and all(lock.mode is LockMode.ACCESS_SHARE for lock in cached.locks)
-    for table_id in sorted(cached.tables & catalog.fences.keys()):
+    for table_id in [fence.table_id for fence in catalog.fences_of(cached.tables)]:
         if only_reads and read_ts is not None and catalog.fences[table_id].owner:
             known, stored = catalog.table_by_id(table_id), await read_table(execution.services.begin(read_ts=read_ts), table_id)
             if known is not None and stored is not None and stored.version <= known.version:

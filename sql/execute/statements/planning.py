@@ -70,6 +70,8 @@ from dsdb.sql.execute.schema.objects.new_tables import plan_create_table
 from dsdb.sql.execute.schema.objects.sequences import AlterSequencePlan, plan_create_sequence
 from dsdb.sql.execute.schema.objects.statements import PLANNERS, plan_object
 from dsdb.sql.execute.schema.objects.views import RefreshPlan, plan_create_view
+from dsdb.sql.execute.schema.partitions.following import with_following
+from dsdb.sql.execute.schema.partitions.membership import AlterPartitionsPlan, CreatePartitionPlan
 from dsdb.sql.execute.schema.roles.policies import plan_policy
 from dsdb.sql.execute.schema.roles.statements import plan_role
 from dsdb.sql.execute.statements.describe import describe_statement
@@ -88,7 +90,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.rights.grants import OwnedStatement, RightsStatement
 from dsdb.sql.parse.rights.policies import PolicyStatement
 from dsdb.sql.parse.rights.roles import DropRoleStatement, RoleStatement
-from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
 from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.large_objects import LargeObjectStatement
 from dsdb.sql.parse.schema.objects import CommentStatement, Definition
@@ -259,6 +261,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
     converters = parameter_converters(types, binder)
     modes = table_modes(bound, recording.named_tables, names_of(catalog, session))
+    plan = with_following(plan, bound, [table for table, mode in modes if mode > LockMode.ROW_EXCLUSIVE], binder)
     # Schema changes are not cached, and look up most of their names only when they run.
     if is_shared:
         session.forget_statement()
@@ -309,6 +312,10 @@ def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: Ses
     match bound:
         case WholeQuery():
             return WritePlan(bound) if bound.effects.writes else QueryPlan(bound)
+        case CreateTable() if bound.partition is not None:
+            return CreatePartitionPlan(bound, binder)
+        case AlterPartitions():
+            return AlterPartitionsPlan(bound, binder)
         case CreateTable() | CreateInvalidTable():
             return plan_create_table(bound, binder)
         case CreateIndex():

@@ -48,7 +48,7 @@ from dsdb.sql.ports.transactions import DeadlineExceededError, LeafStage, LockSt
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.column_changes import table_batch
-from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added
+from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added, reference_of_key
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
 from dsdb.storage.datum import Datum
@@ -164,6 +164,8 @@ async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits:
 
 def _is_present(reference: Reference, execution: Execution) -> bool:
     """Tell whether the transaction has changed neither of the two tables since."""
+    if reference.tree is not None and execution.catalog.family(reference.tree.table.table_id) != reference.tree.members:
+        return False
     found = [execution.catalog.table_by_id(table.table_id) for table in (reference.child, reference.parent)]
     return [table and table.version for table in found] == [reference.child.version, reference.parent.version]
 
@@ -210,9 +212,7 @@ async def check_parents(
     present: keys of parents that earlier calls have found, to which this one adds.  No writer can remove one that still has children.
     """
     key = next(key for key in table.foreign_keys if key.name == name)
-    parent = table if key.parent_id == table.table_id else tables.table_by_id(key.parent_id)
-    assert parent is not None, "the parent of a foreign key exists"
-    reference = Reference(table, key, parent)
+    reference = reference_of_key(table, key, tables)
     wanted = {found: row for row in rows if (found := reference.key_of_new(row)) is not None and found not in present}
     for row, exists in zip(wanted.values(), await txn.exist(list(wanted))):
         if not exists:
@@ -235,8 +235,7 @@ async def _exist(keys: Sequence[bytes], execution: Execution) -> list[bool]:
 
 async def _without_parents(reference: Reference, rows: pa.RecordBatch, execution: Execution) -> pa.RecordBatch:
     """Return the rows of the child whose keys do not exist."""
-    keys = reference.parent_rows.keys_of([rows.column(position) for position in reference.child_positions])
-    return rows.filter(pc.invert(pa.array(await _exist(keys, execution), pa.bool_())))
+    return rows.filter(pc.invert(pa.array(await _exist(reference.keys_in_child(rows), execution), pa.bool_())))
 
 
 async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution: Execution) -> None:

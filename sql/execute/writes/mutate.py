@@ -32,6 +32,7 @@ from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
 from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
 from dsdb.sql.execute.writes.on_conflict import OnConflict
+from dsdb.sql.execute.writes.routed_conflicts import RoutedConflict
 from dsdb.sql.execute.writes.source_rows import SourceRows
 from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, Steps
 from dsdb.sql.execute.writes.steps import CompiledWrite
@@ -82,8 +83,11 @@ class _Mutation:
         self._triggers, self._positions, self._columns = compiled.triggers, compiled.positions, compiled.columns
         given = self._source.columns
         self._actions = [_Action(each.command, compiled.condition(each, given), compiled.steps(each, given)) for each in write.actions]
-        self._conflict = None if write.conflict is None else OnConflict(mutate, compiled, self._actions[0].steps)
-        parts: list[Steps | OnConflict] = [action.steps for action in self._actions]
+        self._conflict: OnConflict | RoutedConflict | None = None
+        if write.conflict is not None:
+            insert = self._actions[0].steps
+            self._conflict = OnConflict(mutate, compiled, insert) if compiled.leaves is None else RoutedConflict(compiled.leaves, insert)
+        parts: list[Steps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
         parts += [] if self._conflict is None else [self._conflict]
         self._has_columns = bool(given) and not write.returns_versions and all(part.has_columns for part in parts)
         self._is_row_by_row = any(part.is_row_by_row for part in parts)
@@ -132,7 +136,8 @@ class _Mutation:
         if is_many and self._has_columns and writing.may_use_columns():
             if not isinstance(found, pa.Table):
                 found = await table_of(Result("", columns=columns, rows=list(found)), writing.run.execution)
-            await (self._by_columns(found, writing) if self._conflict is None else self._upsert_columns(found, self._conflict, writing))
+            conflict = self._conflict
+            await (self._upsert_columns(found, conflict, writing) if isinstance(conflict, OnConflict) else self._by_columns(found, writing))
         elif not isinstance(found, pa.Table):
             await self._by_rows(found, writing)
         else:
@@ -186,7 +191,7 @@ class _Mutation:
             return
         made = await action.steps.rows(() if action.command == INSERT else [row[:width] for row in rows], rows, writing)
         if is_noted and not made:
-            writes_of(writing.run).touched.discard(write.target.rows.key(rows[0]))
+            writes_of(writing.run).touched.discard(write.key_of(rows[0]))
         if write.is_returning:
             found = made if write.command == INSERT else [new[:width] + row[width:] for new, row in zip(made, rows)]
             if write.returns_versions:
@@ -195,7 +200,7 @@ class _Mutation:
 
     def _untouched(self, rows: Sequence[Row], touched: set[bytes]) -> list[Row]:
         """Return the rows that the statement has not changed yet, and note them.  Raises CardinalityViolationError."""
-        key_of, found = self._write.target.rows.key, []
+        key_of, found = self._write.key_of, []
         for row in rows:
             key = key_of(row)
             if key not in touched:

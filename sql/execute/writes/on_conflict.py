@@ -57,11 +57,12 @@ class RepeatedKeyError(CardinalityViolationError):
 class OnConflict:
     """The compiled ON CONFLICT of a write, and its row form.  The column form is `many_upserts`."""
 
-    def __init__(self, mutate: Mutate, compiled: CompiledWrite, insert: Steps) -> None:
-        write = mutate.write
+    def __init__(self, mutate: Mutate | None, compiled: CompiledWrite, insert: Steps) -> None:
+        """mutate: None for a leaf."""
+        write = compiled.write
         assert write.conflict is not None, "the write has the clause"
         self.compiled, self._target, self._writer = compiled, write.target, write.writer
-        arbiters, update, excluded, checks_inserted_only = write.conflict
+        arbiters, update, excluded, checks_inserted_only, _ = write.conflict
         self.arbiters = tuple([index for index in arbiters if not index.is_exclusive])
         self._exclusions = [index.rule for index in arbiters if isinstance(index, ExclusionEntries)]
         self.propose, self.insert = insert.cut(Phase.CHECK if checks_inserted_only else Phase.CHECK_VIEW)
@@ -74,7 +75,7 @@ class OnConflict:
         is_in_any_order = update is None or (len(self.arbiters) == 1 and not update.numbered)
         self.has_columns = is_in_any_order and not self._exclusions and (self.update is None or self.update.has_columns)
         self._moves_keys = write.writer.moves_keys(compiled.positions)
-        self._listed_keys = _listed_keys(mutate) if update is not None and self.arbiters == (write.writer.primary,) else []
+        self._listed_keys = _listed_keys(mutate) if mutate and update is not None and self.arbiters == (write.writer.primary,) else []
 
     async def lock_ahead(self, execution: Execution) -> None:
         """Lock the rows at the primary keys that this run and the next ones propose, as far as VALUES gives them."""

@@ -124,17 +124,18 @@ class SourceRows:
 
     async def _keys(self, found: Found, run: Run) -> AsyncGenerator[list[bytes], None]:
         """Yield the keys of the table's rows among the found ones.  Below SERIALIZABLE, only those that the write will change."""
-        rows, changing = self._mutate.write.target.rows, self._changing if run.execution.is_weak else None
+        write, changing = self._mutate.write, self._changing if run.execution.is_weak else None
+        rows, key_of = write.target.rows, write.key_of
 
         async def keys_of(part: Sequence[Row]) -> list[bytes]:
             part = part if changing is None else await changing(part, run)
-            return [rows.key(row) for row in part if row[rows.key_positions[0]] is not None]
+            return [key_of(row) for row in part if row[rows.key_positions[0]] is not None]
 
         if not isinstance(found, pa.Table):
             for part in slices(found, len(rows.key_positions)):
                 yield await keys_of(part)
                 await pause(part)
-        elif changing is not None:
+        elif changing is not None or write.partitions is not None:
             async with aclosing(row_parts(found, self.columns)) as parts:
                 async for some in parts:
                     yield await keys_of(some)

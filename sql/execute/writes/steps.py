@@ -23,6 +23,7 @@ import pyarrow.compute as pc
 from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.scalars.inlining import column, row_maker
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action, Numbered, Write
+from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.bind.writes.target_table import RowRules, Rule, Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -32,6 +33,8 @@ from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
 from dsdb.sql.execute.writes.column_values import ColumnValues
+from dsdb.sql.execute.writes.leaves import Leaves
+from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, Rows, Scalars, Step, Steps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
@@ -57,6 +60,7 @@ class CompiledWrite:
     ) -> None:
         self.write, self._scalars, self._compile = write, scalars, compile_
         self._shares_table, self._calls_volatile = shares_table, calls_volatile
+        self.leaves = None if write.partitions is None else Leaves(write, write.partitions, self._of_leaf)
         self.triggers = compile_triggers(write.triggers)
         self.columns = [ResultColumn(name, column.type) for name, column in zip(write.names, write.table.columns)]
         """Of the table."""
@@ -69,6 +73,14 @@ class CompiledWrite:
         """Compile an action over rows with some columns, which begin with the old row unless the action inserts."""
         return Steps(() if action.command == NOTHING else list(self._listed(action, given)))
 
+    def later_steps(self, action: Action, *, is_move: bool = False) -> Steps:
+        """Compile an action over whole rows that have been led to this leaf.  is_move: it deletes them here, for another leaf."""
+        numbered = [(Phase.PROPOSE, _Number(each, self.write.table)) for each in action.numbered if action.command == INSERT]
+        return Steps([*numbered, *self._later(action, is_move=is_move)])
+
+    def _of_leaf(self, write: Write) -> "CompiledWrite":
+        return CompiledWrite(write, self._scalars, self._compile, shares_table=self._shares_table, calls_volatile=self._calls_volatile)
+
     def _listed(self, action: Action, given: Sequence[ResultColumn]) -> Iterator[tuple[Phase, Step]]:
         write, triggers, command = self.write, self.triggers, action.command
         # No expression of the user may see a row that the policies hide.
@@ -79,6 +91,16 @@ class CompiledWrite:
         # A row whose values fail uses up no number.
         for numbered in action.numbered:
             yield Phase.PROPOSE, _Number(numbered, write.table)
+        if self.leaves is None:
+            yield from self._later(action)
+            return
+        # Each row takes the other steps in its leaf.  Only the transition tables belong to the partitioned table.
+        yield Phase.CHECK, Route(self.leaves, action, is_row_by_row=self._calls_volatile, shares_table=self._shares_table)
+        if triggers is not None and triggers.queues_rows:
+            yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=False)
+
+    def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, Step]]:
+        write, triggers, command = self.write, self.triggers, action.command
         # Triggers see the defaults and numbers.  They may change any value, so all checks follow them.
         if triggers is not None and command in triggers.before_row:
             yield Phase.COMPLETE, _BeforeTriggers(triggers, command)
@@ -90,6 +112,8 @@ class CompiledWrite:
             yield Phase.CHECK, _Require(self.scalars([check.scalar], self.columns), check.error)
         if command != DELETE:
             yield Phase.CHECK, _Constraints(write.rules, write.target)
+        if command != DELETE and write.bounds is not None:
+            yield Phase.CHECK, _WithinBounds(write, write.bounds)
         # WITH CHECK OPTION follows the table's constraints, and does not concern a row that ON CONFLICT turns away.
         for check in action.view_checks:
             yield Phase.CHECK_VIEW, _Require(self.scalars([check.scalar], self.columns), check.error)
@@ -101,7 +125,7 @@ class CompiledWrite:
             yield Phase.STORE, _Show(command, to_writes=self._shares_table, to_functions=self._calls_volatile)
         # Constraints between rows hold at the end of the statement, so their steps only queue keys.
         if write.writer.references is not None and (command != INSERT or write.table.foreign_keys):
-            yield Phase.STORE, _ForeignKeys(write.writer.references, command)
+            yield Phase.STORE, _Moved(write.writer.references) if is_move else _ForeignKeys(write.writer.references, command)
         for index in write.writer.secondary:
             if index.is_deferrable and command != DELETE:
                 yield Phase.STORE, _DeferrableKey(index, self.positions)
@@ -247,6 +271,21 @@ class _Constraints(_OfRules):
         return rows
 
 
+class _WithinBounds(_OfRules):
+    """Checks that a partition which the statement names admits the rows."""
+
+    def __init__(self, write: Write, bounds: PartitionKeys) -> None:
+        super().__init__(write.rules, bounds.rules, write.target)
+        self._bounds, self.compute = bounds, lambda row, _: within_bounds(write, row)
+
+    async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
+        table_id = self._target.table.table_id
+        found = await descended(self._bounds.tree, await self._values.of(rows, writing.run), table_id)
+        for at in np.flatnonzero(found != table_id)[:1]:
+            await self.rows((), list(datum_rows(self._target.rows.layout.columns, rows.slice(at, 1))), writing)
+        return rows
+
+
 # ---- Storing them ----
 
 
@@ -321,6 +360,17 @@ class _ForeignKeys(ColumnStep):
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         news = None if self._command == DELETE else rows
         await self._references.note_columns(olds, news, writing.positions, writing.statement.changed_keys)
+        return rows
+
+
+class _Moved(Step):
+    """Queues the referenced keys of rows that leave their leaf.  It gets the new rows, so that foreign keys see an update."""
+
+    def __init__(self, references: TableReferences) -> None:
+        self._references = references
+
+    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        self._references.note_moved(list(zip(olds, rows)), writing.statement.changed_keys)
         return rows
 
 

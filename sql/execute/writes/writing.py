@@ -12,21 +12,25 @@ Invariants:
 """
 
 from collections.abc import AsyncIterator, Awaitable, Collection, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from operator import is_not
+from typing import NamedTuple, Protocol
 
 import msgspec
+import pyarrow as pa
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.errors.routines import TriggeredChangeError
 from dsdb.sql.execute.context.counts import count_changes
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.engine.spool import Spool
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
 from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.plan.operators import Snapshot
 from dsdb.sql.ports.transactions import LockStrength
+from dsdb.sql.table.partitions.levels import Numbers
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter, WritingStatement
@@ -37,6 +41,24 @@ class _StoreError(Exception):
 
     def __init__(self, error: SqlError) -> None:
         self.error = error
+
+
+class LaterWrite(Protocol):
+    """Batches that wait until all have come."""
+
+    async def add(self, olds: pa.RecordBatch | None, rows: pa.RecordBatch, leaf_ids: Numbers) -> None:
+        """Keep a batch, given the leaf of each row."""
+
+    async def finish(self) -> None:
+        """Write all rows."""
+
+
+class Spooled(NamedTuple):
+    """The batches of a write to a partitioned table.  stack: closes their files; writes: by the step that has added them."""
+
+    spool: Spool
+    stack: ExitStack
+    writes: dict[object, LaterWrite]
 
 
 class Writing(msgspec.Struct, eq=False):
@@ -67,6 +89,13 @@ class Writing(msgspec.Struct, eq=False):
     """Their primary keys, if other writes of the statement must know them."""
     changes: TableChanges | None = None
     """Within `by_columns`: takes the batches."""
+    whole: "Writing | None" = None
+    """Of a leaf's part in the write to a partitioned table: that write."""
+    parts: "dict[int, Writing]" = {}
+    waiting: "dict[Writing, None]" = {}
+    """Of such a write: its parts by the ids of their leaves, and those that have rows to store."""
+    spooled: "Spooled | None" = None
+    """Within its `by_columns`: takes the batches."""
     _added_keys: set[bytes] = set()
     """Unique keys of the rows that it has inserted without reading them."""
     _is_watched: bool = False
@@ -74,12 +103,13 @@ class Writing(msgspec.Struct, eq=False):
 
     async def fire_before(self, triggers: TableTriggers, command: str, old: Row | None, new: Row | None) -> Row | None:
         """Fire the BEFORE or INSTEAD OF triggers for a row.  Return the row to write or delete; None to skip it."""
-        if self._is_watched:
-            await self.store()
+        whole = self.whole or self
+        if whole._is_watched:
+            await whole.store()
         if old is not None and self.is_disturbed:
             await self._check_unchanged([old], "updated")
         try:
-            row = await triggers.before(command, old, new, self.run.execution, self._store_for_trigger)
+            row = await triggers.before(command, old, new, self.run.execution, whole._store_for_trigger)
         except _StoreError as carrier:
             raise carrier.error from None
         if row is not None and old is not None and new is not None:
@@ -108,6 +138,9 @@ class Writing(msgspec.Struct, eq=False):
     async def store(self, known: Collection[IndexEntries] = ()) -> None:
         """Write the gathered rows: first those that free keys, then those that take them.  known: as for `TableWriter.insert`."""
         writer, statement = self.writer, self.statement
+        while self.waiting:
+            del self.waiting[part := next(iter(self.waiting))]
+            await part.store()
         is_disturbed = writer.table.table_id in self.run.execution.written_by_nested
         if deleted := self.deleted:
             self.deleted = []
@@ -134,6 +167,14 @@ class Writing(msgspec.Struct, eq=False):
     @asynccontextmanager
     async def by_columns(self, *, deletes: bool = False) -> AsyncIterator[None]:
         """Let the column forms store batches.  deletes: they may delete rows."""
+        if self.writer.table.partition_key is not None:
+            with ExitStack() as stack:
+                spooled = self.spooled = Spooled(self.run.execution.services.engine.spool(), stack, {})
+                yield
+                self.spooled = None
+                for write in spooled.writes.values():
+                    await write.finish()
+            return
         async with open_changes(
             self.writer, self.run.execution, self.positions, deletes=deletes, statement=self.statement, reads_first=self.reads_first
         ) as self.changes:
@@ -143,7 +184,11 @@ class Writing(msgspec.Struct, eq=False):
     async def finish(self) -> None:
         """Store the remaining rows, and queue the AFTER triggers for the statement."""
         await self.store()
-        if self.is_counted:
+        for part in self.parts.values():
+            await part.finish()
+        if self.writer.table.partition_key is not None:
+            self.run.execution.written.add(self.writer.table.table_id)
+        elif self.is_counted:
             count_changes(self.run.execution, self.writer.table, self.count, self.inserted_count, self.deleted_count)
         else:
             self.run.execution.note_changed(self.writer.table, self.count, self.inserted_count - self.deleted_count)

@@ -196,3 +196,22 @@ for _name in ("OBJECT_NAME", "OBJECT_ID"):
     define(
         f"{_name}S(each) -> any", engine=_rule, evaluate=_make, any_shape=None, typed=True, volatility=Volatility.STABLE, reads_catalog=True
     )
+
+
+PARTITION_OID = "PARTITION_OID(each...)"
+"""The tableoid of a row, by the id of a partitioned table and the operands of its partition keys."""
+
+
+def _of_partitions(types: Sequence[SqlType], result: SqlType) -> Callable[..., Any]:
+    return _function("PARTITION_OID")
+
+
+define(
+    f"{PARTITION_OID} -> oid since=4",
+    engine=engine_rule(PARTITION_OID, _of_partitions),
+    evaluate=_of_partitions,
+    typed=True,
+    strict=False,
+    volatility=Volatility.STABLE,
+    reads_catalog=True,
+)

@@ -14,6 +14,8 @@ _SIGNATURES = """
     INTERVAL_FIELDS(oid, int4) -> text
     OBJECT_ADDRESS(oid, oid, int4) -> text[]
     OBJECT_IDENTITY(oid, oid, int4) -> text[]
+    PARTITION_ANCESTORS(oid) -> oid[]
+    PARTITION_TREE(oid, int4) -> oid[]
     PUBLICATION_TABLES(text) -> text
     SEQUENCE_PARAMETERS(oid) -> text[]
     TABLESPACE_DATABASES(oid) -> oid[]

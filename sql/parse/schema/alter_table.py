@@ -8,7 +8,7 @@ from sqlglot import exp
 
 from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.errors.definitions import INHERITANCE_HINT, PARTITION_HINT
+from dsdb.sql.errors.definitions import INHERITANCE_HINT
 from dsdb.sql.parse.admin.ranges import RangeStatement, take_range_action
 from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
@@ -42,6 +42,8 @@ from dsdb.sql.parse.schema.alter_actions import (
     ValidateConstraint,
 )
 from dsdb.sql.parse.schema.constraints import DEFERRABLE, is_constraint, take_constraint, take_constraint_name, take_marks, timing_of
+from dsdb.sql.parse.schema.objects import Definition
+from dsdb.sql.parse.schema.partitions import BoundClause, take_bound
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, take_always, take_identity, take_identity_changes, take_sequence_options
 from dsdb.sql.parse.schema.storage import take_access_method, take_parameters, take_tablespace
 from dsdb.sql.parse.schema.tables import take_column_definition
@@ -51,8 +53,6 @@ _MISSING_ACTIONS = (
     "NO INHERIT",
     "OF",
     "NOT OF",
-    "ATTACH PARTITION",
-    "DETACH PARTITION",
     "ENABLE RULE",
     "ENABLE ALWAYS RULE",
     "ENABLE REPLICA RULE",
@@ -71,7 +71,24 @@ class AlterStatement(msgspec.Struct, frozen=True, kw_only=True):
     if_exists: bool = False
 
 
-def parse_alter(parser: Parser, kind: str) -> AlterStatement | AlterSequenceStatement | RangeStatement:
+class AlterPartitions(Definition, frozen=True, kw_only=True):
+    """ALTER TABLE | INDEX name ATTACH | DETACH PARTITION partition.  bound: None unless it attaches a table."""
+
+    name: TableName
+    partition: TableName
+    is_index: bool
+    if_exists: bool
+    bound: BoundClause | None = None
+    detaching: str = ""
+    """CONCURRENTLY or FINALIZE, if DETACH says so."""
+
+    @property
+    def tag(self) -> str:
+        """Its command tag."""
+        return "ALTER INDEX" if self.is_index else "ALTER TABLE"
+
+
+def parse_alter(parser: Parser, kind: str) -> AlterStatement | AlterSequenceStatement | AlterPartitions | RangeStatement:
     """Parse ALTER of a kind of relation."""
     if parser.is_at("ALL", "IN"):
         raise FeatureNotSupportedError(f"ALTER {kind} ALL IN TABLESPACE is not supported")
@@ -79,6 +96,16 @@ def parse_alter(parser: Parser, kind: str) -> AlterStatement | AlterSequenceStat
     name = take_relation(parser) if kind == "TABLE" else parser.name()
     if not if_exists and (of_ranges := take_range_action(parser, kind, name)) is not None:
         return of_ranges
+    is_attached = kind in ("TABLE", "INDEX") and parser.take("ATTACH", "PARTITION")
+    if is_attached or (kind == "TABLE" and parser.take("DETACH", "PARTITION")):
+        return AlterPartitions(
+            name=name,
+            is_index=kind == "INDEX",
+            if_exists=if_exists,
+            partition=parser.name(),
+            bound=take_bound(parser) if is_attached and kind == "TABLE" else None,
+            detaching="" if is_attached else parser.take_one("CONCURRENTLY", "FINALIZE") or "",
+        )
     actions: list[AlterAction]
     if parser.take("RENAME"):
         actions = [_rename(parser, kind)]
@@ -130,7 +157,7 @@ def _unknown_action(parser: Parser, kind: str) -> SqlError:
     action = "ALTER COLUMN" if parser.is_at("ALTER") else next((each for each in _MISSING_ACTIONS if parser.is_at(*each.split())), None)
     if action is None:
         return parser.error()
-    hint = PARTITION_HINT if "PARTITION" in action else INHERITANCE_HINT if "INHERIT" in action else None
+    hint = INHERITANCE_HINT if "INHERIT" in action else None
     return FeatureNotSupportedError(f"ALTER {kind} ... {action} is not supported", hint=hint, position=parser.position())
 
 

@@ -2,6 +2,7 @@
 
     CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name (column | constraint | LIKE other, …) storage
     CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name [(column, …)] storage AS query [WITH [NO] DATA]
+    CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name PARTITION OF parent [(column clauses | constraint, …)] bound storage
 
 Not here: `constraints`, and which clauses of a column contradict each other (`dsdb.sql.bind.definitions.tables`).
 """
@@ -12,12 +13,13 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionError, SqlSyntaxError
-from dsdb.sql.errors.definitions import INHERITANCE_HINT, PARTITION_HINT
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.errors.definitions import INHERITANCE_HINT
+from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_cascade, take_collation, take_columns, take_relation, take_text
 from dsdb.sql.parse.schema.constraints import Constraint, is_constraint, take_constraint, take_constraint_name
 from dsdb.sql.parse.schema.indexes import ColumnName
+from dsdb.sql.parse.schema.partitions import BoundClause, PartitionBy, take_bound, take_partition_by
 from dsdb.sql.parse.schema.sequences import SequenceOptions, take_always, take_identity
 from dsdb.sql.parse.schema.storage import Persistence, StorageParameter, take_access_method, take_tablespace, take_with, take_with_data
 from dsdb.sql.text.keywords import word_set
@@ -26,7 +28,7 @@ _LIKE_OPTIONS = ("COMMENTS", "COMPRESSION", "CONSTRAINTS", "DEFAULTS", "GENERATE
 _NO_COLUMN = word_set("ANY CASE CONSTRAINT FROM LIKE NOT SELECT UNIQUE VARIADIC")
 """Lenient: all other reserved words may name a new column."""
 _ON_COMMIT = {"PRESERVE": "", "DELETE": "delete rows", "DROP": "drop"}
-_MISSING_HINTS = {"INHERITS": INHERITANCE_HINT, "PARTITION": PARTITION_HINT, "OF": None}
+_MISSING_HINTS = {"INHERITS": INHERITANCE_HINT, "OF": None}
 
 
 class Nullable(msgspec.Struct, frozen=True):
@@ -92,6 +94,10 @@ class CreateTableStatement(msgspec.Struct, frozen=True, kw_only=True):
     on_commit: str = ""
     query: exp.Expr | None = None
     has_data: bool = True
+    partition_by: PartitionBy | None = None
+    parent: TableName = ()
+    bound: BoundClause | None = None
+    """With `parent`, after PARTITION OF.  The types in `elements` mean nothing then."""
 
 
 class TruncateStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -106,12 +112,17 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
     """Parse CREATE TABLE.  Lenient: a string may name the table or a column, and SELECT needs no AS."""
     if_not_exists = parser.take("IF", "NOT", "EXISTS")
     name = (_new_name(parser),) if is_string(parser) else parser.name()
-    has_list = parser.peek() == "(" and parser.after(1) != "SELECT"
+    parent = parser.name() if parser.take("PARTITION", "OF") else ()
+    has_list = not parent and parser.peek() == "(" and parser.after(1) != "SELECT"
     columns = take_columns(parser) if has_list and parser.after(2) in (",", ")") else ()
     elements = _elements(parser) if has_list and not columns else None
+    if parent:
+        elements = tuple(parser.wrapped_list(lambda: _partition_element(parser))) if parser.peek() == "(" else ()
+    bound = take_bound(parser) if parent else None
     if parser.peek() in _MISSING_HINTS:
-        message = "options of CREATE TABLE (INHERITS, PARTITION BY, ...) are not supported"
+        message = f"CREATE TABLE ... {parser.peek()} is not supported"
         raise FeatureNotSupportedError(message, hint=_MISSING_HINTS[parser.peek()], position=parser.position())
+    partition_by = None if elements is None else take_partition_by(parser)
     take_access_method(parser, "USING")
     parameters = () if parser.take("WITHOUT", "OIDS") else take_with(parser)
     on_commit = _on_commit(parser, is_temporary=persistence.is_temporary(name))
@@ -128,6 +139,9 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
         on_commit=on_commit,
         query=query,
         has_data=query is None or take_with_data(parser),
+        partition_by=partition_by,
+        parent=parent,
+        bound=bound,
     )
 
 
@@ -163,6 +177,16 @@ def _elements(parser: Parser) -> tuple[TableElement | Like, ...]:
         parser.index += 1
         raise parser.error()
     return () if parser.take("(", ")") else tuple(parser.wrapped_list(element))
+
+
+def _partition_element(parser: Parser) -> TableElement:
+    if is_constraint(parser):
+        return take_constraint(parser, take_constraint_name(parser))
+    column, clauses = ColumnName(position=parser.position(), name=parser.word(NO_NAME)), list[ColumnClause]()
+    parser.take("WITH", "OPTIONS")
+    while parser.peek() not in (",", ")", ""):
+        clauses.append(_column_clause(parser, column))
+    return ColumnDefinition(name=column.name, type=exp.DataType(this=exp.DType.TEXT), position=column.position, clauses=tuple(clauses))
 
 
 def _like(parser: Parser) -> Like:

@@ -40,6 +40,7 @@ from dsdb.sql.plan.access.key_order import key_direction
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.engine.join_keys import KeyEdge, edges_to, key_edges
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery, SplitQuery, split
+from dsdb.sql.plan.engine.partition_groups import GroupSource, PartitionGroup, with_groups
 from dsdb.sql.plan.engine.repartition import repartition_blocks
 from dsdb.sql.plan.engine_rewrites.passes import rewrite_for_engine
 from dsdb.sql.rows.client_tables import is_given
@@ -74,8 +75,15 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The index that it reads in place of a table."""
     keys: tuple[bytes, ...] | None = None
     """In one run, the ascending keys of all rows that can match, if the row executor has found them."""
+    group: PartitionGroup | None = None
+    """The partitions that it reads in place of its table, which is one of them."""
     positions: Mapping[str, int] = {}
     """Position of each column of the table, by engine name, also of those that it does not read."""
+
+    @property
+    def table_name(self) -> str:
+        """The name of the table that the query names."""
+        return (self.table if self.group is None else self.group.pruning.tree.table).name
 
     @property
     def has_volatile_filter(self) -> bool:
@@ -85,6 +93,8 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     def spans(self, parameters: Sequence[Datum]) -> tuple[Span, ...]:
         """Return what it reads.  Raises SqlErrors about a parameter's value."""
         spans = self.access.spans(parameters)
+        if self.group is not None:
+            return self.group.spans(self.table, spans, parameters)
         if self.keys is None:
             return spans
         return tuple([point_span(key) for key in self.keys if any(span.start <= key < span.end for span in spans)])
@@ -196,7 +206,8 @@ class BroadcastPlans:
 
 def plan_select(query: WholeQuery) -> SelectPlan:
     """Plan the stages of a bound query.  This changes its sources."""
-    tree, columns, sources = rewrite_for_engine(query.tree), query.columns, query.sources
+    tree, sources = with_groups(query.tree, query.sources)
+    tree, columns = rewrite_for_engine(tree), query.columns
     for source in sources:
         source.filters, source.policy = source.conditions(), None
     at_leaves = [source for source in sources if source.is_stored]
@@ -264,7 +275,7 @@ def _streams(tree: Select, source: BaseSource) -> bool:
 
 def _is_in_key_order(tree: Select, source: BaseSource) -> bool:
     """Return whether a sorted SELECT wants all rows in key order."""
-    if tree.counts:
+    if tree.counts or isinstance(source, GroupSource):
         return False
     access = key_access(source.table, source.filters, source.positions)
     return not access.is_scattered and key_direction(written_order(tree), source.positions, access) is False
@@ -276,6 +287,8 @@ def _leaf(source: BaseSource, used: set[str], outputs: tuple[Output, ...] | None
     used: names of the columns that the query needs, besides those of the leaf's filters; in_key_order: its rows must come so.
     """
     access = key_access(source.table, source.filters, source.positions)
+    if isinstance(source, GroupSource):
+        return msgspec.structs.replace(_leaf_of(source, source.table, source.positions, access, used, outputs), group=source.group)
     is_indexed = source.table.indexes and not access.is_point
     indexes = index_paths(source.table, source.filters, source.positions, source.names) if is_indexed else []
     path = next((each for each in indexes if each.index.index_id == source.index_id and not in_key_order), None)

@@ -52,6 +52,8 @@ class LeafEstimate:
         in_spans = self._selectivity.share_of_spans(access)
         most = access.count_prefixes(parameters) / self._total if access.is_point else 1.0
         self.rows_read = self._total * min(in_spans, most) if seen_rows is None else float(seen_rows)
+        if leaf.group is not None and seen_rows is None:
+            self.rows_read *= len(leaf.group.leaves(parameters))
         self.rows = min(self._selectivity.share(self._conditions) / max(in_spans, 1e-12), 1.0) * self.rows_read
         if leaf.keys is not None:
             self.is_known, self.rows_read, self.rows = True, float(len(leaf.keys)), float(len(leaf.keys))

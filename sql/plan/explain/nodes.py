@@ -17,6 +17,7 @@ from dsdb.sql.bind.bound import Scalar, routine_of
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.plan.access.index_paths import index_paths
+from dsdb.sql.plan.estimates.estimate import StatisticsOf, nothing_known
 from dsdb.sql.plan.explain.formats import Counts, Node
 from dsdb.sql.plan.explain.scalars import Parameters, ScalarPrinter, joined_by_and
 from dsdb.sql.plan.explain.stages import StageLines, unusable_indexes
@@ -24,6 +25,7 @@ from dsdb.sql.ports.stage_reports import FragmentCounts
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
+from dsdb.storage.datum import Datum
 
 _WAITS = {RowWait.NOWAIT: "NOWAIT", RowWait.SKIP: "SKIP LOCKED"}
 _AGGREGATES = {"Sorted": "GroupAggregate", "Hashed": "HashAggregate", "Plain": "Aggregate"}
@@ -41,6 +43,9 @@ class Facts(NamedTuple):
     stages: Mapping[ops.Operator, Sequence[StageLines]]
     counts: Mapping[ops.Operator, Counts] | None
     node_id: int
+    values: Sequence[Datum] | None = None
+    """The parameters of the run, with the statement values; for pruning."""
+    statistics_of: StatisticsOf = nothing_known
 
 
 class Describer:
@@ -163,6 +168,22 @@ class Describer:
         node.facts |= {"Node Type": kind, "Scan Direction": "Backward" if scan.is_backwards else "Forward", "Index Name": indexes[0].name}
         return node
 
+    def _partition_scan(self, scan: ops.PartitionScan, parameters: Parameters) -> Node:
+        values, total = self._facts.values, len(scan.pruning.tree.leaves)
+        if values is None or (scan.is_correlated and scan.pruning.conditions):
+            node = self._above("Append", [scan.sample], parameters)
+            node.details["Partitions"] = f"of {total}, those for each outer row; one is shown"
+            node.children[0].counts = None
+            return node
+        leaves = scan.pruning.leaves(values)
+        in_turn = scan.in_turn(leaves)
+        plans = [scan.plans.plan(leaf, values, self._facts.statistics_of) for leaf in in_turn or leaves]
+        if len(plans) <= 1:
+            return self.node(plans[0], parameters) if plans else Node(title="Result", details={"One-Time Filter": "false"})
+        node = self._above("Append" if in_turn else "Merge Append", plans, parameters)
+        node.details |= {"Subplans Removed": total - len(plans)} if len(plans) < total else {}
+        return self._with_keys(node, "Sort Key", () if in_turn else scan.order, parameters)
+
     def _virtual_scan(self, scan: ops.VirtualScan, parameters: Parameters) -> Node:
         node = self._on("Seq Scan" if scan.lookup is None else "Index Scan", scan.table.name, scan.columns)
         own = {key: quoted_name(column.name) for key, column in zip(scan.columns, scan.table.columns)}
@@ -174,7 +195,7 @@ class Describer:
     def _engine_query(self, query: ops.EngineQuery, parameters: Parameters) -> Node:
         node = Node(title="Custom Scan (Engine)", facts={"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"})
         node.stages = self._facts.stages.get(query, ())
-        if not node.stages and (tables := [quoted_name(leaf.table.name) for leaf in query.stages().leaves]):
+        if not node.stages and (tables := [quoted_name(leaf.table_name) for leaf in query.stages().leaves]):
             node.details["Tables"] = tables
         for search in query.searches:
             node.children.append(self.node(search.plan, parameters))
@@ -369,6 +390,7 @@ def _locking(node: Node, wait: RowWait) -> Node:
 _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], Node]] = {
     ops.Values: Describer._values,
     ops.Scan: Describer._scan,
+    ops.PartitionScan: Describer._partition_scan,
     ops.VirtualScan: Describer._virtual_scan,
     ops.EngineQuery: Describer._engine_query,
     ops.Adaptive: Describer._adaptive,

@@ -33,6 +33,7 @@ from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.partial import Partitioning
+from dsdb.sql.plan.engine.partition_groups import PartitionGroup
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
@@ -134,12 +135,12 @@ async def explain_stages(
         stage = StageLines(
             name=leaf.input_name,
             kind="leaf",
-            table=leaf.table.name,
+            table=leaf.table_name,
             nodes=placement,
-            keys=_spelled_spans(leaf, spans),
+            keys=_spelled_spans(leaf, spans) if leaf.group is None else _spelled_partitions(leaf, leaf.group, parameters),
             columns={name: leaf.table.columns[position].name for name, position in leaf.columns},
             index=None if leaf.index is None else leaf.index.index.name,
-            unused=unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions),
+            unused=() if leaf.group else unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions),
         )
         estimate = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(spans))
         rows_read = estimate.rows_read
@@ -336,6 +337,12 @@ def _fields(counts: FragmentCounts) -> dict[str, int | float]:
 
 def _milliseconds(seconds: float) -> str:
     return f"{seconds * 1e3:.1f} ms"
+
+
+def _spelled_partitions(leaf: LeafPlan, group: PartitionGroup, parameters: Sequence[Datum]) -> str:
+    names = [each.name for each in group.leaves(parameters)]
+    more = f" and {len(names) - SPANS_SHOWN} more" if len(names) > SPANS_SHOWN else ""
+    return f"{_spelled_spans(leaf, leaf.access.spans(parameters))} in {', '.join(names[:SPANS_SHOWN])}{more}" if names else "none"
 
 
 def _spelled_spans(leaf: LeafPlan, spans: Sequence[Span]) -> str:

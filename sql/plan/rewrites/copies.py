@@ -67,5 +67,6 @@ def copied(query: Query, context: Context) -> Query:
         source.input_name, source.positions = names[table], {names[name]: at for name, at in source.positions.items()}
         source.columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name]) for each in source.columns])
         source.filters, source.policy = list(map(scalar, source.filters)), source.policy and scalar(source.policy)
+        source.operands = list(map(scalar, source.operands))
         context.sources[source.input_name] = source
     return transformed(query, relation)

@@ -105,9 +105,12 @@ def _unique_keys(item: Item, context: Context) -> list[set[str | None]]:
     if isinstance(item, TableInput) and (source := context.sources[item.name]).is_stored:
         names = {source.table.columns[position].column_id: name for name, position in source.positions.items()}
         indexes = [each for each in source.table.indexes if each.unique and each.predicate is None and each.state is IndexState.PUBLIC]
+        # The row ids of partitions repeat.
+        primary = [source.table.primary] if source.tree is None else []
         return [
             {names.get(part.column_id) for part in index.columns}
-            for index in (source.table.primary, *(indexes if context.uses_indexes else ()))
+            for index in (*primary, *(indexes if context.uses_indexes else ()))
+            if index.is_valid
         ]
     if isinstance(item, Derived) and isinstance(query := item.query, Select) and query.group:
         outputs = {column_of(value): name for name, value in query.outputs}

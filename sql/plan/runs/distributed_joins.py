@@ -45,7 +45,7 @@ def plan_distributed(plan: SelectPlan, parameters: Sequence[Datum], runner: Stag
         return plan
     found = {}
     for leaf in plain.leaves:
-        known = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(leaf.access.spans(parameters)))
+        known = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(leaf.spans(parameters)))
         if not known.is_known:
             return plan
         found[leaf.input_name] = known
@@ -77,7 +77,7 @@ def _plan_repartitioned(
     leaves, moved_bytes = list[LeafPlan](), 0.0
     for leaf in found.leaves:
         if leaf.partial is not None and leaf.partial.partitioning is not None:
-            known = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(leaf.access.spans(parameters)))
+            known = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(leaf.spans(parameters)))
             partitioning = _cut_by(leaf.partial.partitioning, known)
             if partitioning is None:
                 return None

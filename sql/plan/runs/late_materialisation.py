@@ -41,7 +41,7 @@ class KeysFirst(msgspec.Struct, frozen=True, kw_only=True):
 def plan_keys_first(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> KeysFirst | None:
     """Plan the first step if it spares much.  Raises SqlErrors about a parameter's value."""
     statistics = statistics_of(leaf.table)
-    if statistics is None or statistics.rows < ROWS_MIN or not leaf.filters or leaf.access.is_point:
+    if statistics is None or statistics.rows < ROWS_MIN or not leaf.filters or leaf.access.is_point or leaf.group is not None:
         return None
     keys = _keys_of(leaf)
     if keys is None:

@@ -158,7 +158,7 @@ def _fetching_late(select: Select, scope: Scope, request: Request) -> list[Opera
     if not scope.is_trial or select.joins or not isinstance(item, TableInput):
         return []
     source, order = planning.sources[item.name], written_order(select)
-    if not source.is_stored or any(map(has_volatile, [*order, *request.conditions, *source.conditions()])):
+    if not source.is_stored or source.tree is not None or any(map(has_volatile, [*order, *request.conditions, *source.conditions()])):
         return []
     key = [column(name, source.table.columns[source.positions[name]].type, nullable=False) for name in key_columns(source)]
     found = [planning.new_column(type_of(part)) for part in key]

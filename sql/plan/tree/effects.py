@@ -6,13 +6,14 @@ SELECT a FROM t WHERE key = 7 FOR UPDATE           Project a ◀─ a Scan that 
 … FOR UPDATE SKIP LOCKED                           Project ◀─ Limit ◀─ SkipLocked ◀─ candidates, and the rows of each
 """
 
+import itertools
 from collections.abc import Callable
 from dataclasses import replace
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, mark, parameter, type_of
+from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, mark, nullable_of, parameter, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_aggregate
 from dsdb.sql.bind.queries.whole_query import WholeQuery
@@ -90,7 +91,8 @@ def plan_locking(select: Select, scope: Scope) -> Operator:
 def with_locked_keys(query: WholeQuery) -> tuple[WholeQuery, tuple[LockedTable, ...]]:
     """Return a SELECT with locks that also gives the keys of its rows, after its outputs, and the tables of these keys."""
     assert isinstance(query.tree, Select), "it has locks"
-    outputs, tables = _keys(query.tree, lambda part: f"key_{part.name}")
+    numbers = itertools.count(1)
+    outputs, tables = _keys(query.tree, lambda _: f"key_{next(numbers)}")
     tree = replace(query.tree, outputs=(*query.tree.outputs[: len(query.columns)], *outputs))
     columns = (*query.columns, *(ResultColumn(name, type_of(value)) for name, value in outputs))
     return msgspec.structs.replace(query, tree=tree, columns=columns), tables
@@ -102,7 +104,7 @@ def _keys(select: Select, name_of: Callable[[exp.Expr], str]) -> tuple[list[Outp
     for lock in select.locks:
         names = tuple(map(name_of, lock.key))
         outputs += map(Output, names, lock.key)
-        tables.append(LockedTable(lock.table, names, lock.wait, lock.strength))
+        tables.append(LockedTable(lock.table, names, lock.wait, lock.strength, lock.tree))
     return outputs, tuple(tables)
 
 
@@ -133,7 +135,10 @@ def _skip_locked(select: Select, keys: list[Output], tables: tuple[LockedTable, 
             hint="Put these into a query of WITH.",
         )
     values = [parameter(number, type_of(key.value)) for number, key in enumerate(keys, scope.count + 1)]
-    pinned = [mark(exp.EQ(this=copy_of(key.value), expression=value), BOOL) for key, value in zip(keys, values)]
+    # The operands of a partition key may be NULL.
+    partitioned = {name for each in tables if each.tree is not None for name in each.key}
+    tests = [exp.NullSafeEQ if key.name in partitioned and nullable_of(key.value) else exp.EQ for key in keys]
+    pinned = [mark(test(this=copy_of(key.value), expression=value), BOOL) for test, key, value in zip(tests, keys, values)]
     where = conjunction([*pinned, *(copy_of(part) for part in conjuncts_of(select.where) if not any(part is each for each in settled))])
     own = [Output(name, planning.column(name)) for name in select.item_columns if name in planning.used]
     rows = replace(select.only_rows(own), where=where)

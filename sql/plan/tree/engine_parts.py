@@ -36,6 +36,7 @@ from dsdb.sql.plan.operators import (
     KeySearch,
     NestedLoop,
     Operator,
+    PartitionScan,
     ProjectSet,
     RecursiveUnion,
     Scan,
@@ -62,6 +63,8 @@ ENGINE_PAIRS = 100
 A number takes 3 to 6 ns, a long text 17 ns, and a pair 16 to 24 ns."""
 ENGINE_ROW_COST = 1.0
 """Cost of taking a row from the engine."""
+ENGINE_PARTITION_COST = 100.0
+"""Cost of each further partition that the engine reads."""
 ENGINE_KEY_COST = 30.0
 """Cost of a row that the engine reads by its key."""
 ENGINE_VIRTUAL_ROW_COST = 30
@@ -97,7 +100,7 @@ def engine_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequen
     planning, is_correlated = scope.planning, scope.count > scope.planning.parameter_count
     sources = [planning.sources[name] for name in sorted({table.name for table in find_relations(query, TableInput)})]
     indexed = [each for each in sources if each.is_stored and each.table.indexes and each.conditions() and planning.options.uses_indexes]
-    reads = [(source, own_read(source, scope)) for source in indexed]
+    reads = [(source, own_read(source, scope)) for source in indexed if source.tree is None]
     index_ids = {source.input_name: read.in_engine.index_id for source, read in reads if read.in_engine.index_id is not None}
     # A query of one table runs in the engine because its rows are many.
     may_search = len(sources) > 1 and planning.options.executor is Executor.AUTO
@@ -182,6 +185,7 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
         return by_rows
     are_listed = all(scan.access.is_point and not scan.access.has_array for scan in scans)
     is_cheap = by_rows.estimate.cost <= ENGINE_COST or len(scans) == 1
+    are_listed &= all(each.estimate.is_single for each in operators if isinstance(each, PartitionScan))
     is_bounded = not any(isinstance(each, RecursiveUnion | ProjectSet | Window | EngineQuery | VirtualScan) for each in operators)
     if are_listed and is_cheap and is_bounded:
         return by_rows
@@ -212,6 +216,9 @@ def _engine_cost(plan: Operator, scope: Scope) -> float:
     cells, cost = dict[str, float](), ENGINE_COST + _pairs(plan, 1.0) / ENGINE_PAIRS
     for each in walk_plan(plan):
         cost += each.own_cost if isinstance(each, EngineQuery) else ENGINE_COST if isinstance(each, EngineStep) else 0.0
+        if isinstance(each, PartitionScan):
+            of_leaf = max([scan.in_engine.cells for scan in walk_plan(each.sample) if isinstance(scan, Scan)], default=0.0)
+            cost += (each.count - 1) * (ENGINE_PARTITION_COST + of_leaf / ENGINE_CELLS)
         if isinstance(each, VirtualScan):
             cells[each.input_name] = layout_of(each.table).rows * ENGINE_CELLS
         if not isinstance(each, Scan):

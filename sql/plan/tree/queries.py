@@ -49,6 +49,7 @@ from dsdb.sql.plan.tree.blocks import plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
 from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_query
 from dsdb.sql.plan.tree.expansions import plan_expansion
+from dsdb.sql.plan.tree.partitions import plan_partitions
 from dsdb.sql.plan.tree.results import distinct
 from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
 from dsdb.sql.plan.tree.scans import may_match_index, plan_scan
@@ -121,7 +122,8 @@ def _by_rows(node: Query | Item, scope: Scope, request: Request) -> Operator:
         case Derived():
             return _by_rows(node.query, scope, request)
         case TableInput():
-            return plan_scan(scope.planning.sources[node.name], scope, request)
+            table = scope.planning.sources[node.name]
+            return (plan_scan if table.tree is None else plan_partitions)(table, scope, request)
         case CteReference():
             return _plan_reference(node, scope, request)
         case Expansion():

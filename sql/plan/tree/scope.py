@@ -36,6 +36,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
+from dsdb.sql.plan.engine.partition_groups import GROUPS_MAX, groups_of
 from dsdb.sql.plan.estimates.index_statistics import index_statistics
 from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, distinct_left
 from dsdb.sql.plan.operators import Arguments, EngineWork, Operator
@@ -133,6 +134,8 @@ class Planning:
         self.assumptions = assumptions
         self.plan_query = plan_query
         self.sources = {source.input_name: source for source in sources}
+        self.has_trees = any(source.tree is not None for source in sources)
+        """Whether the statement reads a partitioned table."""
         self.used: set[str] = set()
         """The columns that are named outside the filters of tables."""
         self.types: dict[str, SqlType] = {}
@@ -144,7 +147,7 @@ class Planning:
         self.write_count = 0
         """The number of writes."""
         self.written_tables: list[int] = []
-        """The id of each write's table."""
+        """The `rows_id_of` each write's table."""
         self.items_planned = 0
         """Counts the plans for items of FROM, of which most are discarded."""
         self.only_numbers = True
@@ -177,7 +180,7 @@ class Planning:
             self._origins.update({name: own for name, value in node.outputs if (own := column_of(value)) not in (None, name) and own})
         elif isinstance(node, Modify):
             self.write_count += 1
-            self.written_tables.append(node.write.table.table_id)
+            self.written_tables.append(rows_id_of(node.write.table))
         elif isinstance(node, ValuesList):
             self.types.update(zip(node.columns, node.types))
             if node.table is not None:
@@ -198,12 +201,21 @@ class Planning:
         self._selectivities.clear()
         self.own_reads.clear()
 
+    def of_partition(self, assumptions: Assumptions, statistics_of: StatisticsOf) -> "Planning":
+        """Return the planning of one leaf, which takes the place of its partitioned table among the `sources`."""
+        other = copy.copy(self)
+        other.assumptions, other.options = assumptions, self.options._replace(statistics_of=statistics_of)
+        other.sources, other.statistics, other.own_reads, other._selectivities = dict(self.sources), {}, {}, {}
+        return other
+
     def scope(self) -> "Scope":
         """Return the scope of the outermost query."""
         return Scope(planning=self, count=self.parameter_count, reads_past=self.options.reads_past)
 
     def statistics_of(self, table: TableDescriptor) -> TableStatistics | None:
         """Return a table's statistics, and note that the plan rests on them."""
+        if table.partition_key is not None:
+            return None
         return self.statistics.setdefault(table.table_id, (table, self.options.statistics_of(table)))[1]
 
     def selectivity(self, source: BaseSource, index: IndexPath | None = None, *, is_blind: bool = False) -> Selectivity:
@@ -259,6 +271,11 @@ class Planning:
         self.types[name] = type_
         self.used.add(name)
         return self.column(name)
+
+
+def rows_id_of(table: TableDescriptor) -> int:
+    """Return a number that is equal for tables which may share rows.  All partitioned tables and partitions have the same."""
+    return table.table_id if table.partition_key is None and table.partition_of is None else -1
 
 
 class WithQuery(NamedTuple):
@@ -320,6 +337,9 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         """Tell whether the engine can run a query on its own."""
         lazy = self.planning.lazy_recursions
         if lazy and any(cte.name in lazy for cte in find_relations(node, CommonTable)):
+            return False
+        trees = [self.planning.sources[table.name].tree for table in find_relations(node, TableInput)] if self.planning.has_trees else []
+        if any(tree is not None and len(tree.memo(groups_of)) > GROUPS_MAX for tree in trees):
             return False
         counts = [count for select in find_relations(node, Select) for count in select.counts]
         # The engine takes no column of an outer row in LIMIT and OFFSET, but it takes a parameter.

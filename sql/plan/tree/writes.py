@@ -11,7 +11,7 @@ from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapshot
 from dsdb.sql.plan.tree.effects import locking_scan
 from dsdb.sql.plan.tree.scalars import plan_scalar, with_scalars
-from dsdb.sql.plan.tree.scope import Scope
+from dsdb.sql.plan.tree.scope import Scope, rows_id_of
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import BOOL
@@ -39,7 +39,7 @@ def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
         scalars=scalars,
         locking=locking,
         has_siblings=scope.planning.write_count > 1,
-        shares_table=scope.planning.written_tables.count(write.table.table_id) > 1,
+        shares_table=scope.planning.written_tables.count(rows_id_of(write.table)) > 1,
         calls_volatile=_calls_volatile(node),
         is_listed=isinstance(node.source, ValuesList),
         is_streamed=write.command == INSERT and _calls_volatile(node.source),
@@ -59,7 +59,7 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
 
     A user's function may read any table, and a volatile one may write to any.
     """
-    ids = {source.input_name: source.table.table_id for source in query.sources}
+    ids = {source.input_name: rows_id_of(source.table) for source in query.sources}
 
     def reads(tree: Relational, table_id: int) -> int:
         return sum(ids.get(table.name) == table_id for table in find_relations(tree, TableInput))
@@ -74,7 +74,7 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
             # They may write to any table: those for the statement before the source is read, the others after it.
             return all_reads(query.tree) == (all_reads(node.source) if all(each.is_row for each in early) else 0)
         # All rows of VALUES are computed before the first is written, unless they call volatile functions.
-        before, table_id = node if isinstance(node.source, ValuesList) else node.source, write.table.table_id
+        before, table_id = node if isinstance(node.source, ValuesList) else node.source, rows_id_of(write.table)
         return reads(query.tree, table_id) == reads(before, table_id)
 
     effects = query.effects

@@ -44,8 +44,7 @@ ALTER TABLE
 
 ALTER INDEX i ATTACH PARTITION j;
 ---
-0A000 ALTER INDEX ... ATTACH PARTITION is not supported
-hint: Use one table: dsdb splits it into ranges by its primary key, and spreads these over the nodes.
+42P01 relation "j" does not exist
 
 REINDEX INDEX i;
 ---

@@ -613,7 +613,6 @@ CREATE RULE r AS ON INSERT TO items DO NOTHING;
 0A000 CREATE RULE is not supported
 hint: Use a trigger; on a view, an INSTEAD OF trigger.
 
-CREATE TABLE parted (a int) PARTITION BY RANGE (a);
+CREATE TABLE typed OF some_type;
 ---
-0A000 options of CREATE TABLE (INHERITS, PARTITION BY, ...) are not supported
-hint: Use one table: dsdb splits it into ranges by its primary key, and spreads these over the nodes.
+0A000 CREATE TABLE ... OF is not supported

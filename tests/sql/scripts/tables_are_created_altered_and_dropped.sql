@@ -129,10 +129,10 @@ CREATE TEMP TABLE u (a INT);
 ---
 CREATE TABLE
 
-CREATE TABLE u (a INT) PARTITION BY RANGE (a);
+CREATE TABLE u (a INT) INHERITS (t);
 ---
-0A000 options of CREATE TABLE (INHERITS, PARTITION BY, ...) are not supported
-hint: Use one table: dsdb splits it into ranges by its primary key, and spreads these over the nodes.
+0A000 CREATE TABLE ... INHERITS is not supported
+hint: Create a table of its own, perhaps with LIKE, and a view with UNION ALL that reads them together.
 
 CREATE INDEX i ON t (name);
 ---

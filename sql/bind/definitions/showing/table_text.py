@@ -16,7 +16,9 @@ import msgspec
 from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
 from dsdb.sql.bind.definitions.sequences import options_text
 from dsdb.sql.bind.definitions.showing.display import Display, display_for_dumps
+from dsdb.sql.bind.definitions.showing.partition_text import bound_text, partition_key_text
 from dsdb.sql.bind.definitions.showing.trigger_text import timing_text, trigger_texts
+from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.named_types import named_type
@@ -37,6 +39,7 @@ from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, Nam
 from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
 SERIALS = {TypeName.SMALLINT: "smallserial", TypeName.INT: "serial", TypeName.BIGINT: "bigserial"}
 
@@ -69,13 +72,23 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
         body = ",\n".join(f"    {line}" for line in lines)
         kind = "UNLOGGED TABLE" if table.is_unlogged else "TABLE"
         parameters = [*table.parameters, *([] if is_first else ttl_parameters(table, catalog))]
-        first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){with_clause(parameters)}"
+        key = "" if table.partition_key is None else f" PARTITION BY {partition_key_text(table, display_for_dumps(catalog, table))}"
+        first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){key}{with_clause(parameters)}"
     texts = [first, *index_texts(table, catalog), *storage_texts(table, catalog)]
     if not is_first:
         separate = separate_sequences(table, catalog)
         texts = [*[create_sequence_text(each, catalog) for each, _ in separate], *texts, *[owned_by for _, owned_by in separate]]
-        texts += [*comment_texts(table, catalog), *trigger_texts(table, catalog)]
+        texts += [*attach_texts(table, catalog), *comment_texts(table, catalog), *trigger_texts(table, catalog)]
     return ";\n".join(texts)
+
+
+def attach_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
+    """Return the statement that makes a table a partition, if it is one.  It adopts the indexes and constraints that the table has then."""
+    with in_formats(DEFAULT_FORMATS):
+        return [
+            f"ALTER TABLE {relation_name(parent, catalog)} ATTACH PARTITION {relation_name(table, catalog)} {bound_text(table, parent)}"
+            for parent in catalog.ancestors(table.table_id)[:1]
+        ]
 
 
 def is_later(constraint: Constraint) -> bool:

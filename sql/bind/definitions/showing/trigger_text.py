@@ -53,9 +53,11 @@ def trigger_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     name, texts = _table_name(table, display), list[str]()
     if table.key_firing is Firing.DISABLED:
         texts.append(f"ALTER TABLE {name} DISABLE TRIGGER ALL")
+    inherited = {each.name: each for parent in catalog.ancestors(table.table_id)[:1] for each in parent.triggers if each.is_row}
     for trigger in table.triggers:
-        texts.append(trigger_text(table, trigger, display))
-        if trigger.firing is not Firing.ORIGIN:
+        above = inherited.get(trigger.name)
+        texts += [trigger_text(table, trigger, display)] if above is None else []
+        if trigger.firing is not (Firing.ORIGIN if above is None else above.firing):
             texts.append(f"ALTER TABLE {name} {FIRING_WORDS[trigger.firing]} TRIGGER {quoted_name(trigger.name)}")
         if trigger.comment is not None:
             texts.append(f"COMMENT ON TRIGGER {quoted_name(trigger.name)} ON {name} IS {quoted_text(trigger.comment)}")

@@ -45,12 +45,14 @@ def index_definition(shown: Shown, found: Index, part: int, is_pretty: bool) -> 
         keys = [*index.columns][part - 1 : part]
         expressions = {each.column_id: display.key(each.text, table) for each in index.expressions}
         return key_text(table, keys[0], expressions).removesuffix(" DESC") if keys else ""
-    name = (short_name if is_pretty else full_name)(shown, table)
+    name = "ONLY " * (table.partition_key is not None) + (short_name if is_pretty else full_name)(shown, table)
     return index_text(table, replace(index, buckets=0), f"{name} USING {shown_method(table, index)}", display)
 
 
 def pretty_expressions(text: str) -> str:
     """Return expressions of the catalogue, such as the keys of an index, with few parentheses."""
+    if text == "DEFAULT" or text.startswith("FOR VALUES "):
+        return text
     return ", ".join([expression_text(each, Style.PRETTY) for each in parse_query(f"SELECT {text}").expressions])
 
 

@@ -143,7 +143,7 @@ def _has_active_policies(shown: Shown, named: int | str) -> bool:
 def _file_node(shown: Shown, oid: int) -> int | None:
     """Return pg_class.relfilenode of a relation that has data.  It is the relation's oid."""
     row = row_with(shown, "pg_class", oid)
-    return oid if row is not None and row["relkind"] not in ("v", "c") else None
+    return oid if row is not None and row["relkind"] not in ("v", "c", "p", "I") else None
 
 
 def _sequence_parameters(shown: Shown, oid: int) -> tuple[str, ...]:
@@ -222,11 +222,11 @@ OBJECT_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "row_security_active": _has_active_policies,
     # No transaction waits for a safe snapshot.
     "pg_safe_snapshot_blocking_pids": lambda *_: (),
-    # No node is a standby, and dsdb has neither partitions nor extended statistics.
+    # No node is a standby, and dsdb has no extended statistics.
     **dict.fromkeys(
         (
             *("pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_last_xact_replay_timestamp"),
-            *("pg_get_partition_constraintdef", "pg_partition_root", "pg_get_statisticsobjdef", "pg_get_statisticsobjdef_expressions"),
+            *("pg_get_statisticsobjdef", "pg_get_statisticsobjdef_expressions"),
         ),
         lambda *_: None,
     ),

@@ -23,6 +23,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.has_privilege import has_privileg
 from dsdb.sql.execute.catalog_views.pg_catalog.names import OBJECT_KINDS, read_object, relation_id, write_object
 from dsdb.sql.execute.catalog_views.pg_catalog.object_functions import OBJECT_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import operator_is_visible
+from dsdb.sql.execute.catalog_views.pg_catalog.partition_rows import PARTITION_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.publication_rows import publication_tables
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.search_rows import configuration_is_visible
@@ -260,10 +261,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_has_role": has_role,
     **{f"has_{kind}_privilege": has_privilege(kind) for kind in PRIVILEGES},
     # dsdb has no objects of these kinds.
-    **dict.fromkeys(
-        ("pg_get_partkeydef", "pg_get_statisticsobjdef_columns"),
-        lambda *_: None,
-    ),
+    "pg_get_statisticsobjdef_columns": lambda *_: None,
     "shobj_description": shared_comment,
     # Users create relations, types and routines.  All other objects are in schema pg_catalog.
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},
@@ -273,6 +271,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_type_is_visible": _type_is_visible,
     "PUBLICATION_TABLES": publication_tables,
     **OBJECT_FUNCTIONS,
+    **PARTITION_FUNCTIONS,
     **ROUTINE_FUNCTIONS,
     **SIZE_FUNCTIONS,
 }

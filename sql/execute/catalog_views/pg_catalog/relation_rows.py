@@ -37,6 +37,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composite_class, composites
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_constraint_rows
 from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import exclusion_oids
+from dsdb.sql.execute.catalog_views.pg_catalog.partition_rows import parent_of, parent_oid, partition_class, partition_oids
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Index, Shown, attribute_numbers, relation_oid
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
 from dsdb.sql.types.collation import built_in_collation
@@ -75,7 +76,7 @@ def class_rows(shown: Shown) -> Rows:
             "relacl": shown_list(shown, "r" if isinstance(relation, TableDescriptor) else "s", relation.owner_id, relation.grants),
         }
         if isinstance(relation, TableDescriptor):
-            yield common | _table_class(shown, relation)
+            yield common | _table_class(shown, relation) | partition_class(shown, relation)
         else:
             yield common | {"relkind": "S", "relnatts": len(sequence_table(relation).columns), "reltuples": 1.0}
     yield from map(composite_class, composites(shown))
@@ -89,12 +90,14 @@ def class_rows(shown: Shown) -> Rows:
             "relam": ACCESS_METHODS[shown_method(found.table, found.index)].oid,
             "reloptions": found.index.parameters or None,
             "relpersistence": persistence(shown, found.table),
-            "relkind": "i",
+            "relkind": "i" if found.table.partition_key is None else "I",
+            "relispartition": bool(found.index.parent_index),
+            "relhassubclass": found.table.partition_key is not None and bool(partition_oids(shown, found.oid)),
             "relnatts": len(found.index.columns) + len(found.index.stored),
             "reltuples": -1.0,
             "relispopulated": True,
             "relreplident": "n",
-            "relfilenode": found.oid,
+            "relfilenode": found.oid if found.table.partition_key is None else 0,
         }
 
 
@@ -142,8 +145,9 @@ def estimated_rows(shown: Shown, oid: int) -> float | None:
     table = shown.relation(oid) if (index := shown.index(oid)) is None else index.table
     if not isinstance(table, TableDescriptor) or table.is_view or is_virtual(table):
         return None
-    statistics = shown.execution.services.statistics.of(table)
-    return None if statistics is None else float(statistics.rows)
+    leaves = [each for each in shown.catalog.family(table.table_id) if each.partition_key is None]
+    known = [found.rows for found in map(shown.execution.services.statistics.of, leaves) if found is not None]
+    return float(sum(known)) if known else None
 
 
 def attribute_rows(shown: Shown) -> Rows:
@@ -154,6 +158,7 @@ def attribute_rows(shown: Shown) -> Rows:
             own: Fields = {"attrelid": relation_oid(relation), "attnum": number}
             own["attacl"] = shown_list(shown, "r", table.owner_id, table.grants, column.column_id)
             own["attnotnull"] = not column.nullable or table is not relation
+            own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
             yield _type_columns(column.type) | _attribute(column) | own
     for composite in composites(shown):
         for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
@@ -234,7 +239,7 @@ def _index(found: Index, display: Display) -> Fields:
         "indisclustered": index.is_clustered,
         "indisreplident": index.is_replica_identity,
         "indimmediate": not index.is_deferrable,
-        "indisvalid": True,
+        "indisvalid": index.is_valid,
         "indisready": True,
         "indislive": True,
         "indkey": tuple([numbers.get(column_id, 0) for column_id in (*keys, *index.stored)]),
@@ -278,16 +283,22 @@ def constraint_rows(shown: Shown) -> Rows:
                     "conkey": tuple(key),
                     "conexclop": exclusion_oids(table, found.index),
                 }
-                yield common | own | _timing(found.index)
+                yield common | own | _timing(found.index) | _inherited(parent_oid(shown, found.oid) if found.index.parent_index else None)
         for trigger in table.triggers:
             if trigger.is_constraint:
                 own = {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"}
                 yield common | own | _timing(trigger)
+        above = {each.name: oid for parent in filter(None, [parent_of(shown, table)]) for oid, each in row_constraint_oids(parent)}
         for oid, constraint in row_constraint_oids(table):
             if isinstance(constraint, ForeignKeyDescriptor):
-                yield common | {"oid": oid} | _foreign_key(shown, table, constraint)
+                yield common | {"oid": oid} | _foreign_key(shown, table, constraint) | _inherited(above.get(constraint.parent_key))
             elif constraint.not_null is None:
-                yield common | {"oid": oid} | _check(table, constraint)
+                yield common | {"oid": oid} | _check(table, constraint) | _inherited(0 if constraint.name in above else None)
+
+
+def _inherited(parent: int | None) -> Fields:
+    """Return the columns for a constraint that a partition has from its parent.  parent: 0 for a CHECK; None if it is the table's own."""
+    return {} if parent is None else {"conislocal": False, "coninhcount": 1, "conparentid": parent, "connoinherit": False}
 
 
 def _timing(found: IndexDescriptor | TriggerDescriptor) -> Fields:

@@ -36,6 +36,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog import (
     trigger_rows,
     type_rows,
 )
+from dsdb.sql.execute.catalog_views.pg_catalog.partition_rows import inheritance_rows, partitioned_table_rows
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.table.table_rows import Row
@@ -69,6 +70,7 @@ _TABLES: Mapping[str, Callable[[Shown], Rows]] = {
     "pg_group": role_rows.group_list_rows,
     "pg_index": relation_rows.index_rows,
     "pg_indexes": listed_rows.index_rows,
+    "pg_inherits": inheritance_rows,
     "pg_init_privs": server_rows.initial_privilege_rows,
     "pg_language": routine_rows.language_rows,
     "pg_matviews": listed_rows.materialized_view_rows,
@@ -76,6 +78,7 @@ _TABLES: Mapping[str, Callable[[Shown], Rows]] = {
     "pg_opclass": type_rows.operator_class_rows,
     "pg_operator": aggregate_rows.operator_rows,
     "pg_opfamily": operator_families.family_rows,
+    "pg_partitioned_table": partitioned_table_rows,
     "pg_policies": policy_rows.listed_policy_rows,
     "pg_policy": policy_rows.policy_rows,
     "pg_prepared_statements": session_rows.prepared_statement_rows,

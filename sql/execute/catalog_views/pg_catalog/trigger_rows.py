@@ -1,10 +1,12 @@
 """Rows of pg_trigger, those of constraint triggers in pg_constraint, and the definitions of both."""
 
+from dsdb.sql.bind.definitions.inherited_parts import row_triggers
 from dsdb.sql.bind.definitions.showing.trigger_text import timing_text, trigger_text
 from dsdb.sql.catalog.code.triggers import BEFORE, BUILT_IN_FUNCTIONS, INSTEAD_OF, TRUNCATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, table_ids_of_trigger, trigger_oid
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.execute.catalog_views.pg_catalog.partition_rows import parent_of
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, attribute_numbers
 
@@ -17,9 +19,12 @@ def trigger_rows(shown: Shown) -> Rows:
     for table in shown.tables():
         for trigger in table.triggers:
             oid, numbers = trigger_oid(table, trigger), attribute_numbers(table)
+            parent = parent_of(shown, table)
+            above = row_triggers(parent).get(trigger.name)
             yield {
                 "oid": oid,
                 "tgrelid": object_oid(table.table_id),
+                "tgparentid": 0 if parent is None or above is None else trigger_oid(parent, above),
                 "tgname": trigger.name,
                 "tgfoid": object_oid(trigger.routine_id) if trigger.routine_id else BUILT_IN_FUNCTIONS[trigger.built_in],
                 "tgtype": trigger.is_row + sum([_TYPE_BITS.get(word, 0) for word in (trigger.timing, *trigger.commands)]),

@@ -9,7 +9,7 @@ Not here: reading definitions of columns and constraints (`bind.definitions`), w
 """
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import assert_never
 
@@ -17,13 +17,14 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.constraints import add_constraint
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.transition import Work, WorkKind
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.schema.alter.access import set_owner, set_row_security
 from dsdb.sql.execute.schema.alter.column_types import check_foreign_keys, set_type
-from dsdb.sql.execute.schema.alter.columns import add_column, add_constraints, drop_column, set_default, set_not_null
+from dsdb.sql.execute.schema.alter.columns import add_column, add_constraints, add_inherited_column, drop_column, set_default, set_not_null
 from dsdb.sql.execute.schema.alter.constraints import (
     add_index_constraint,
     alter_constraint,
@@ -113,14 +114,17 @@ def plan_alter(statement: AlterStatement, binder: StatementBinder) -> "AlterTabl
 
 
 class AlterTablePlan:
-    """A planned ALTER TABLE."""
+    """A planned ALTER TABLE.  apply: takes the place of the statement's actions."""
 
     is_reading = False
 
-    def __init__(self, statement: AlterStatement, binder: StatementBinder) -> None:
+    def __init__(
+        self, statement: AlterStatement, binder: StatementBinder, apply: Callable[[Alteration], Awaitable[None]] | None = None
+    ) -> None:
         self.is_writing = False
         self._statement = statement
         self._binder = binder
+        self._apply = apply or partial(apply_all, statement.actions)
         if not statement.if_exists:
             find_table(statement.name, binder.catalog, binder.session)
 
@@ -158,7 +162,7 @@ class AlterTablePlan:
                 raise
             return (Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),)
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog))
-        await _apply_all(statement.actions, alteration)
+        await self._apply(alteration)
         alteration.notices += map(Notice, alteration.binder.upgrade_notes)
         keep_listed(alteration)
         check_foreign_keys(alteration)
@@ -199,7 +203,8 @@ def _pass_of(action: AlterAction | Constraint) -> _Pass:
     return _Pass.REST
 
 
-async def _apply_all(actions: Sequence[AlterAction], alteration: Alteration) -> None:
+async def apply_all(actions: Sequence[AlterAction], alteration: Alteration, inherited: Sequence[ColumnDescriptor] = ()) -> None:
+    """Apply actions to a table.  inherited: new columns of its parent.  Raises SqlErrors."""
     # PostgreSQL adds the constraints in the definitions of columns before the others.
     of_columns: list[Constraint] = []
     for current in _Pass:
@@ -213,6 +218,8 @@ async def _apply_all(actions: Sequence[AlterAction], alteration: Alteration) -> 
                 await _apply(action, alteration)
         if current is _Pass.TYPE:
             alteration.reduced = alteration.table
+            for column in inherited:
+                add_inherited_column(column, alteration)
 
 
 async def _apply(action: AlterAction, alteration: Alteration) -> None:

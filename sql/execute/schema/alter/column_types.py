@@ -22,6 +22,7 @@ from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlError
+from dsdb.sql.execute.objects.partitions import refuse_key_column
 from dsdb.sql.execute.schema.alter.dependents import check_no_view_uses
 from dsdb.sql.execute.schema.objects.triggers import check_no_trigger_uses
 from dsdb.sql.execute.schema.roles.policies import compile_condition
@@ -46,6 +47,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     column, binder = alteration.column(action.column), alteration.binder
     if column.type != alteration.first.column_by_id(column.column_id).type:
         raise FeatureNotSupportedError(f'cannot alter type of column "{column.name}" twice')
+    refuse_key_column(alteration.table, column.name, alteration.editor.catalog, "alter")
     alteration.values.pop(column.column_id, None)
     _check_unused(column, alteration.table)
     check_no_view_uses(alteration, column)

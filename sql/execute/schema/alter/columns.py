@@ -12,6 +12,7 @@ import msgspec
 from dsdb.sql.bind.bound import TESTED
 from dsdb.sql.bind.definitions.constraints import add_constraint, primary_key_name, repeats_key
 from dsdb.sql.bind.definitions.expressions import is_volatile
+from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.definitions.sequences import column_sequence
 from dsdb.sql.bind.definitions.tables import TableDefinition, bind_default, read_addition
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
@@ -32,6 +33,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.objects.new_place import add_own_sequences
+from dsdb.sql.execute.objects.partitions import refuse_key_column
 from dsdb.sql.execute.schema.alter.dependents import drop_foreign_key, drop_key_users, drop_sequence_users, drop_views
 from dsdb.sql.execute.schema.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.execute.schema.alter.renames import free_hidden_name
@@ -63,6 +65,16 @@ async def add_column(action: AddColumn, alteration: Alteration) -> list[Constrai
     alteration.table = with_columns(_replace(new, columns=table.columns), [*table.columns, column])
     _add_key(added, alteration)
     return [constraint for constraint in added.constraints if not repeats_key(alteration.table, constraint)]
+
+
+def add_inherited_column(column: ColumnDescriptor, alteration: Alteration) -> None:
+    """Give a partition a column that its parent has got."""
+    free_hidden_name(alteration, column.name)
+    table = alteration.table
+    new = _replace(inherited_column(column), column_id=table.next_column_id)
+    alteration.table = _replace(table, columns=(*table.columns, new))
+    new = alteration.added[new.column_id] = _with_initial(new, alteration)
+    alteration.table = with_columns(_replace(table, next_column_id=table.next_column_id + 1), [*table.columns, new])
 
 
 def add_constraints(action: AddConstraint, alteration: Alteration) -> None:
@@ -121,6 +133,7 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
         alteration.notices.append(Notice(f'column "{action.name}" of relation "{table.name}" does not exist, skipping'))
         return
     column = alteration.column(action.name)
+    refuse_key_column(table, column.name, alteration.editor.catalog, "drop")
     dependents = [other for other in table.columns if other.generated is not None and column.name in columns_in(other.generated)]
     if dependents and not action.cascade:
         raise DependentObjectsError(

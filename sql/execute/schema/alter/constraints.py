@@ -7,6 +7,7 @@ import msgspec
 
 from dsdb.sql.errors import (
     DependentObjectsError,
+    FeatureNotSupportedError,
     InvalidTableDefinitionError,
     ObjectNotInStateError,
     UndefinedObjectError,
@@ -82,6 +83,8 @@ def _undefined(name: str, alteration: Alteration) -> UndefinedObjectError:
 def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> None:
     """Make a unique index a constraint, under the constraint's name."""
     table, name = alteration.table, action.name or action.index
+    if table.partition_key is not None:
+        raise FeatureNotSupportedError("ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables")
     index = next((index for index in table.indexes if index.name == action.index), None)
     if index is None:
         raise UndefinedObjectError(f'index "{action.index}" does not exist')

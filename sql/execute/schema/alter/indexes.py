@@ -13,6 +13,7 @@ from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.released.corrected_functions import newly_filled
+from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.collation_versions import has_other_version, other_version_error
 from dsdb.sql.errors import (
     DependentObjectsError,
@@ -154,11 +155,24 @@ class ReindexPlan:
         """Id of each old index ▸ id of the new one."""
 
     async def run(self, execution: Execution) -> Result:
-        """Write the indexes again."""
+        """Write the indexes again; those of a partitioned table in each of its partitions."""
+        table, chosen = self._chosen(execution.catalog)
+        if table.partition_key is not None:
+            return await self._of_partitions(table, {index.name for index in chosen}, execution)
         for edit in (self._add_new, self._replace_old):
             plan = TableChangePlan("REINDEX", edit, self._binder)
             await plan.run(execution)
             self.is_writing |= plan.is_writing
+        return Result("REINDEX")
+
+    async def _of_partitions(self, table: TableDescriptor, names: set[str], execution: Execution) -> Result:
+        execution.access.check_owner(table)
+        for partition in execution.catalog.partitions(table.table_id):
+            copies = [index.name for index in partition.indexes if index.parent_index in names]
+            for name in copies if self._statement.is_index else [partition.name]:
+                plan = ReindexPlan(_replace(self._statement, name=(schema_name(execution.catalog, partition), name)), self._binder)
+                await plan.run(execution)
+                self.is_writing |= plan.is_writing
         return Result("REINDEX")
 
     def _chosen(self, catalog: Catalog) -> tuple[TableDescriptor, Sequence[IndexDescriptor]]:

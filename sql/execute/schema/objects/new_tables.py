@@ -14,9 +14,11 @@ import pyarrow as pa
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.like_clause import with_copies
+from dsdb.sql.bind.definitions.partitions import check_partitioned, with_partition_key
 from dsdb.sql.bind.definitions.row_ttl import with_ttl
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.new_place import add_own_sequences, names_for_new, new_place
@@ -54,20 +56,29 @@ def _create_table(create: CreateTable, binder: StatementBinder, execution: Execu
         place = new_place(names, editor.catalog, create.name, if_not_exists=create.if_not_exists)
         if isinstance(place, Notice):
             return (place,)
-        table_id = await editor.new_id()
-        ids = await add_own_sequences(create.definition, editor, table_id, names.database_id, place)
-        table = msgspec.structs.replace(
-            create.definition.descriptor(table_id, names.database_id, ids),
-            schema_id=place,
-            on_commit=create.on_commit,
-            parameters=create.parameters,
-            is_unlogged=create.is_unlogged,
-        )
-        table = with_copies(create.definition.constrained(table, editor.catalog, binder), create.like, editor.catalog)
-        editor.add_table(with_ttl(table, create.ttl_options, editor.catalog, binder))
+        editor.add_table(await new_table(create, place, editor, binder))
         return tuple(map(Notice, binder.upgrade_notes))
 
     return edit
+
+
+async def new_table(create: CreateTable, schema_id: int, editor: CatalogEditor, binder: StatementBinder) -> TableDescriptor:
+    """Return the descriptor of a new table, and add the sequences of its columns to the catalogue.  Raises SqlErrors."""
+    table_id, database_id = await editor.new_id(), binder.database.database_id
+    ids = await add_own_sequences(create.definition, editor, table_id, database_id, schema_id)
+    table = msgspec.structs.replace(
+        create.definition.descriptor(table_id, database_id, ids),
+        schema_id=schema_id,
+        on_commit=create.on_commit,
+        parameters=create.parameters,
+        is_unlogged=create.is_unlogged,
+    )
+    table = table if create.partition_by is None else with_partition_key(table, create.partition_by, binder.for_catalog(editor.catalog))
+    table = with_copies(create.definition.constrained(table, editor.catalog, binder), create.like, editor.catalog)
+    table = with_ttl(table, create.ttl_options, editor.catalog, binder)
+    if table.partition_key is not None:
+        check_partitioned(table)
+    return table
 
 
 class CreateTableAsPlan:

@@ -19,6 +19,7 @@ from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.writes.triggers import compile_triggers
+from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.schema.tables import TruncateStatement
 
 
@@ -50,8 +51,10 @@ class TruncatePlan(DdlPlan):
 def plan_truncate(statement: TruncateStatement, binder: StatementBinder) -> DdlPlan:
     """Plan TRUNCATE."""
     for parts in statement.tables:
-        if find_table(parts, binder.catalog, binder.session).is_materialized:
+        if (table := find_table(parts, binder.catalog, binder.session)).is_materialized:
             raise WrongObjectTypeError(f'"{parts[-1]}" is not a table')
+        if table.partition_key is not None and isinstance(parts, OnlyName):
+            raise WrongObjectTypeError("cannot truncate only a partitioned table", hint="Leave out ONLY, or name its partitions.")
     return TruncatePlan(statement, binder)
 
 
@@ -61,11 +64,13 @@ def _edit(statement: TruncateStatement, execution: Execution) -> Edit:
         if not execution.is_in_block and any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers):
             raise BlockNeededError
         for table in tables:
-            editor.excused.add(("table", table.table_id))
-            editor.replace_table(table, _emptied(completed(table)))
+            if table.partition_key is None:
+                editor.excused.add(("table", table.table_id))
+                editor.replace_table(table, _emptied(completed(table)))
             for column in table.columns if statement.restart_identity else ():
                 sequence = editor.catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
-                if sequence is not None and not column.hidden:
+                is_parents = sequence is not None and table.partition_of is not None and sequence.owner_table_id != table.table_id
+                if sequence is not None and not column.hidden and not is_parents:
                     again = msgspec.structs.replace(sequence, generation=sequence.generation + 1)
                     editor.replace_sequence(sequence, again)
                     Access(editor.catalog, execution.session.current_user).check_owner(table)
@@ -76,7 +81,7 @@ def _edit(statement: TruncateStatement, execution: Execution) -> Edit:
 
 
 def _tables(statement: TruncateStatement, catalog: Catalog, execution: Execution) -> tuple[list[TableDescriptor], tuple[Notice, ...]]:
-    """Return the named tables and those whose foreign keys refer to them, and check the right to empty them.
+    """Return the named tables with their partitions and those whose foreign keys refer to them, and check the right to empty them.
 
     Raises InsufficientPrivilegeError; FeatureNotSupportedError if CASCADE is missing.
     """
@@ -84,9 +89,11 @@ def _tables(statement: TruncateStatement, catalog: Catalog, execution: Execution
     access, notices = Access(catalog, execution.session.current_user), list[Notice]()
     for table in tables:
         access.check(table, Right.TRUNCATE)
+    known = {each.table_id: each for table in tables for each in catalog.family(table.table_id)}
+    tables = list(known.values())
     for table in tables:
         for child in catalog.children(table):
-            if child in tables:
+            if child.table_id in known:
                 continue
             if not statement.cascade:
                 raise FeatureNotSupportedError(
@@ -95,8 +102,9 @@ def _tables(statement: TruncateStatement, catalog: Catalog, execution: Execution
                     hint=f'Truncate table "{child.name}" at the same time, or use TRUNCATE ... CASCADE.',
                 )
             access.check_reached(child, Right.TRUNCATE)
-            notices.append(Notice(f'truncate cascades to table "{child.name}"'))
-            tables.append(child)
+            for each in [each for each in catalog.family(child.table_id) if each.table_id not in known]:
+                notices.append(Notice(f'truncate cascades to table "{each.name}"'))
+                tables.append(known.setdefault(each.table_id, each))
     return tables, tuple(notices)
 
 

@@ -30,6 +30,7 @@ from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import BlockNeededError, Execution, Services
 from dsdb.sql.execute.objects.composite_changes import follow_table_change, is_row_type_used
 from dsdb.sql.execute.objects.ownership import check_changes
+from dsdb.sql.execute.objects.partitions import check_partition_change
 from dsdb.sql.execute.schema.change_locks import add_to_draft, check_locked, commit_change
 from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange, begin_change, begin_whole_change, is_cancelled
 from dsdb.sql.execute.schema.table_changes.table_work import TableWork
@@ -128,6 +129,7 @@ class TableChangePlan:
             if isinstance(change, TableChange) and is_row_type_used(change.old, change.new, editor.catalog):
                 raise BlockNeededError
             if isinstance(change, TableChange) and (change.altered or change.new) != change.old:
+                check_partition_change(change.old, change.altered or change.new, editor)
                 await check_locked({**editor.changes, key_of(change.old): (change.old, change.altered or change.new)}, execution)
             if isinstance(change, TableChange) and is_whole(change, self._binder.for_catalog(editor.catalog)):
                 await _check_job_is_possible(execution, editor.catalog)

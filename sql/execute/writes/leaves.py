@@ -1,0 +1,123 @@
+"""The writes to the leaves of a partitioned table.  Each is bound and compiled when the first row comes to its leaf, and then kept.
+
+Invariants:
+- A kept write is the one that the statement's catalogue would give.
+- Each leaf that a run writes has a `Writing` of its own, a *part* of the statement's.
+"""
+
+import weakref
+from collections.abc import Callable
+from copy import copy
+from typing import Generic, Protocol, TypeVar
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.bind.writes.bound_write import Action, Numbered, Write
+from dsdb.sql.bind.writes.leaf_writes import bind_leaf_write, row_id_of
+from dsdb.sql.bind.writes.partition_keys import PartitionKeys
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.dependencies import RecordingCatalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.locks.lock_rows import table_lock
+from dsdb.sql.execute.writes.step_forms import Phase, Steps
+from dsdb.sql.execute.writes.triggers import TableTriggers
+from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.table.partitions.tree import PartitionTree
+from dsdb.sql.table.table_rows import Row, picker
+
+LEAVES_MAX = 2_048
+"""Compiled writes that one statement keeps."""
+
+
+class LeafSteps(Protocol):
+    """What this module needs of a `CompiledWrite`."""
+
+    write: Write
+    triggers: TableTriggers | None
+    positions: frozenset[int]
+
+    def later_steps(self, action: Action, *, is_move: bool = False) -> Steps:
+        """See `CompiledWrite.later_steps`."""
+
+
+_CompiledT = TypeVar("_CompiledT", bound=LeafSteps)
+
+
+class Leaf(Generic[_CompiledT]):
+    """The write to one leaf.  lookups: what binding it has found in the catalogue."""
+
+    def __init__(self, compiled: _CompiledT, tree: PartitionTree, row_id: tuple[Numbered, ...], lookups: RecordingCatalog) -> None:
+        self.compiled, self.table, self.lookups, self._row_id = compiled, compiled.write.table, lookups, row_id
+        self.places = tree.places(self.table)
+        self.row_of = picker(self.places)
+        """Returns the leaf's row for one of the partitioned table."""
+        own = {place: at for at, place in enumerate(self.places)}
+        self._back = picker([own.get(place, len(own)) for place in range(len(tree.table.columns))])
+        self._steps: dict[tuple[int, str], tuple[Steps, Steps]] = {}
+        self.checked: Callable[[], Catalog | None] = lambda: None
+        """The latest version of the catalogue that it is known to serve."""
+
+    def whole_row(self, row: Row) -> Row:
+        """Return the partitioned table's row for one of the leaf."""
+        return self._back((*row, 0))
+
+    def action(self, number: int, command: str) -> Action:
+        """Return an action of the write for rows that have their values, with a command."""
+        if command == DELETE:
+            return Action(command=DELETE)
+        numbered = self._row_id if command == INSERT else ()
+        return msgspec.structs.replace(self.compiled.write.actions[number], command=command, numbered=numbered)
+
+    def steps(self, number: int, command: str) -> tuple[Steps, Steps]:
+        """Return the steps that complete the rows of an action, and the others.  command: another than the action's for rows that move."""
+        if (number, command) not in self._steps:
+            is_move = command == DELETE and self.compiled.write.actions[number].command == UPDATE
+            self._steps[number, command] = self.compiled.later_steps(self.action(number, command), is_move=is_move).cut(Phase.CHECK)
+        return self._steps[number, command]
+
+    def part_of(self, whole: Writing) -> Writing:
+        """Return the leaf's part of a run."""
+        part = whole.parts.get(self.table.table_id)
+        if part is None:
+            compiled, reads_first = self.compiled, whole.reads_first or (whole.triggers is not None and whole.triggers.has_after)
+            part = Writing(compiled.write.writer, compiled.triggers, whole.run, whole.statement, compiled.positions, reads_first)
+            part.whole, part.is_counted, part.new_keys = whole, whole.is_counted, whole.new_keys
+            whole.parts[self.table.table_id] = part
+            # The statement takes these locks at its end, so that a change of the leaf alone waits for it.
+            whole.run.execution.session.locks.of_transaction[table_lock(self.table, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
+        return part
+
+
+class Leaves(Generic[_CompiledT]):
+    """The leaves of one write.  compile_: compiles the write to a leaf."""
+
+    def __init__(self, write: Write, keys: PartitionKeys, compile_: Callable[[Write], _CompiledT]) -> None:
+        self.write, self.keys, self._compile = write, keys, compile_
+        self._known: dict[int, Leaf[_CompiledT]] = {}
+
+    def of(self, table: TableDescriptor, execution: Execution) -> Leaf[_CompiledT]:
+        """Return the write to a leaf.  Raises SqlErrors."""
+        leaf, catalog = self._known.get(table.table_id), execution.catalog
+        if leaf is not None and leaf.checked() is catalog:
+            return leaf
+        if leaf is None or not leaf.lookups.is_unchanged_in(catalog):
+            if len(self._known) >= LEAVES_MAX:
+                self._known.clear()
+            leaf = self._known[table.table_id] = self._bound(table, execution)
+        leaf.checked = weakref.ref(catalog)
+        return leaf
+
+    def _bound(self, table: TableDescriptor, execution: Execution) -> Leaf[_CompiledT]:
+        # Other sessions will use the write, so it keeps a copy of this one, as a plan does.
+        lookups, session, tree = RecordingCatalog(execution.catalog), copy(execution.session), self.keys.tree
+        binder = StatementBinder(lookups, session, (), len(execution.parameters) - len(STATEMENT_VALUES))
+        with binder.formats():
+            leaf = Leaf(self._compile(bind_leaf_write(self.write, tree, table, binder)), tree, row_id_of(table, binder), lookups)
+        session.forget_statement()
+        lookups.release_others()
+        return leaf

@@ -1,0 +1,234 @@
+"""The step that leads each row of a partitioned table to its leaf, where it takes the remaining steps.
+
+    INSERT     the leaf of the new row
+    DELETE     the leaf of the old row
+    UPDATE     the leaf of the old row: BEFORE triggers ─┬─ the new row belongs there     the other steps
+                                                         └─ it does not                   DELETE there, and INSERT in its own leaf
+
+The column form keeps the batches in a spool, sorted by leaf, and writes one leaf after another when all have come.  So its memory does not
+grow with the leaves, and each gets few and large blocks.
+
+Invariants:
+- A stored row lies within the bounds of its leaf, whatever triggers have made of it.
+- Rows come back in the order in which they were given.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from itertools import compress
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import trio
+
+from dsdb.sql.bind.writes.bound_write import Action, Write
+from dsdb.sql.bind.writes.partition_keys import PartitionKeys
+from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, concerning
+from dsdb.sql.execute.engine.spool import SpoolPart
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.writes.bulk_changes import batches_of
+from dsdb.sql.execute.writes.column_values import ColumnValues
+from dsdb.sql.execute.writes.leaves import Leaf, Leaves
+from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Rows, Steps
+from dsdb.sql.execute.writes.writing import Spooled, Writing
+from dsdb.sql.resources.slices import slices
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.column_changes import datum_rows, table_batch
+from dsdb.sql.table.partitions.levels import Numbers
+from dsdb.sql.table.partitions.tree import PartitionTree
+from dsdb.sql.table.table_rows import Row
+
+ROUTED_ROWS = 8_192
+"""Rows whose leaves are found between two checkpoints."""
+_MOVING = 0
+"""Stands for the leaf of updated rows that leave theirs."""
+
+
+def within_bounds(write: Write, row: Row) -> Row:
+    """Check that a write's table admits a row if it is a partition, and return the row.  Raises CheckViolationError."""
+    if write.bounds is not None and not write.bounds.admits(row):
+        message = f'new row for relation "{write.table.name}" violates partition constraint'
+        raise concerning(CheckViolationError(message, detail=write.rules.spelled(row)), write.table)
+    return row
+
+
+async def descended(tree: PartitionTree, operands: Sequence[pa.Array], goal: int = 0) -> Numbers:
+    """Do what `PartitionTree.descend_all` does, and let other tasks run meanwhile."""
+    found: list[Numbers] = []
+    for begin in range(0, len(operands[0]), ROUTED_ROWS):
+        found.append(tree.descend_all([array[begin : begin + ROUTED_ROWS] for array in operands], goal))
+        await trio.lowlevel.checkpoint()
+    return np.concatenate(found)
+
+
+def check_stays(leaves: Leaves[Any], leaf: Leaf[Any], row: Row) -> None:
+    """Check that the BEFORE INSERT triggers of a leaf have left a row within its bounds.  Raises FeatureNotSupportedError."""
+    if not stays(leaves, leaf, row):
+        raise FeatureNotSupportedError(
+            "moving row to another partition during a BEFORE FOR EACH ROW trigger is not supported",
+            detail=f'The row was to be in partition "{leaf.table.name}".',
+        )
+
+
+def stays(leaves: Leaves[Any], leaf: Leaf[Any], row: Row) -> bool:
+    """Tell whether a changed row of a leaf still belongs there."""
+    whole, bounds = leaf.whole_row(row), leaves.write.bounds
+    return leaves.keys.tree.descend(leaves.keys.values(whole, ())).table_id == leaf.table.table_id and (
+        bounds is None or bounds.admits(whole)
+    )
+
+
+def has_row_triggers(tree: PartitionTree) -> bool:
+    """Tell whether any leaf has triggers for rows."""
+    return any(trigger.is_row for leaf in tree.leaves for trigger in leaf.triggers)
+
+
+def _has_generated(tree: PartitionTree) -> bool:
+    return any(column.generated is not None for leaf in tree.leaves for column in leaf.columns)
+
+
+class Route(ColumnStep):
+    """The step for one action."""
+
+    def __init__(self, leaves: Leaves[Any], action: Action, *, is_row_by_row: bool, shares_table: bool) -> None:
+        write, keys = leaves.write, leaves.keys
+        self._leaves, self._write, self._keys, self._command = leaves, write, keys, action.command
+        self._number = next(at for at, each in enumerate(write.actions) if each is action)
+        self.is_row_by_row = is_row_by_row or keys.tree.memo(has_row_triggers)
+        # The column form gives rows back before their leaves have completed them, and its callers find rows by primary keys.
+        needs_result = write.is_returning and (action.command == INSERT or keys.tree.memo(_has_generated))
+        self.has_columns = not (self.is_row_by_row or shares_table or needs_result or write.may_repeat_rows)
+        read = keys.positions | (frozenset() if write.bounds is None else write.bounds.positions)
+        self._may_move = action.command == UPDATE and (self.is_row_by_row or not read.isdisjoint(action.assigned))
+
+    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        """Give rows to the row forms of their leaves."""
+        made = await self._routed(olds, rows, writing)
+        writing.count += len(made)
+        return made
+
+    async def _routed(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        groups: dict[int, list[int]] = {}
+        for at, row in enumerate(olds or rows):
+            groups.setdefault(self._keys.leaf_of(row if olds else within_bounds(self._write, row)).table_id, []).append(at)
+        made: dict[int, Row] = {}
+        for table_id, places in groups.items():
+            leaf = self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution)
+            own_olds, own = [leaf.row_of(olds[at]) for at in places] if olds else [], [leaf.row_of(rows[at]) for at in places]
+            if self._may_move:
+                made.update(zip(places, await self._updated(leaf, own_olds, own, writing)))
+            else:
+                made.update(zip(places, await self._in_leaf(leaf, self._command, own_olds, own, writing)))
+        return [made[at] for at in sorted(made)]
+
+    async def _in_leaf(self, leaf: Leaf[Any], command: str, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        """Run all steps of a command in a leaf.  Return rows of the partitioned table."""
+        complete, rest = leaf.steps(self._number, command)
+        rows = await complete.rows(olds, rows, part := leaf.part_of(writing))
+        if command == INSERT and complete.is_row_by_row and rows:
+            check_stays(self._leaves, leaf, rows[0])
+        return await self._finished(leaf, rest, olds, rows, part)
+
+    async def _finished(self, leaf: Leaf[Any], steps: Steps, olds: Rows, rows: Rows, part: Writing) -> Rows:
+        assert part.whole is not None, "a part"
+        rows = await steps.rows(olds, rows, part) if rows else rows
+        part.whole.waiting[part] = None
+        return list(map(leaf.whole_row, rows))
+
+    async def _updated(self, leaf: Leaf[Any], olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        """Update rows of a leaf, which they may leave."""
+        complete, rest = leaf.steps(self._number, UPDATE)
+        rows = await complete.rows(olds, rows, part := leaf.part_of(writing))
+        staying = [stays(self._leaves, leaf, row) for row in rows]
+        kept = iter(await self._finished(leaf, rest, list(compress(olds, staying)), list(compress(rows, staying)), part))
+        made: list[Row] = []
+        for old, row, is_staying in zip(olds, rows, staying):
+            if is_staying:
+                made.append(next(kept))
+                continue
+            whole = within_bounds(self._write, leaf.whole_row(row))
+            # A trigger may skip the DELETE.
+            if await self._in_leaf(leaf, DELETE, (old,), (row,), writing):
+                other = self._leaves.of(self._keys.leaf_of(whole), writing.run.execution)
+                made += await self._in_leaf(other, INSERT, (), (other.row_of(whole),), writing)
+        return made
+
+    # ---- Columns ----
+
+    async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
+        """Find the leaves of a batch.  Within `Writing.by_columns`, keep it for them."""
+        found = await self._descended(self._keys, rows if olds is None else olds, writing)
+        if self._command == INSERT or self._may_move:
+            news = found if olds is None else await self._descended(self._keys, rows, writing)
+            is_lost, bounds = np.isin(news, list(self._keys.tree.levels)), self._write.bounds
+            if bounds is not None:
+                is_lost |= await self._descended(bounds, rows, writing) != self._write.table.table_id
+            for row in datum_rows(self._write.target.rows.layout.columns, rows.filter(is_lost)[:1]):
+                self._keys.leaf_of(within_bounds(self._write, row))
+            found = np.where(found == news, found, _MOVING)
+        if (spooled := writing.spooled) is not None:
+            if self not in spooled.writes:
+                spooled.writes[self] = _SpooledRows(partial(self._write_spooled, writing), spooled)
+            await spooled.writes[self].add(
+                olds if self._command == UPDATE else None, rows if olds is None or self._command == UPDATE else olds, found
+            )
+            writing.count += rows.num_rows
+        return rows
+
+    async def _descended(self, keys: PartitionKeys, rows: Batch, writing: Writing) -> Numbers:
+        columns = [ResultColumn(name, each.type) for name, each in zip(self._write.target.columns, self._write.table.columns)]
+        values = ColumnValues([rule.bound for rule in keys.rules], columns, [rule.compiled for rule in keys.rules])
+        return await descended(keys.tree, await values.of(rows, writing.run), self._write.table.table_id if keys is not self._keys else 0)
+
+    async def _write_spooled(self, writing: Writing, table_id: int, rows: pa.Table) -> None:
+        """Write all rows of one leaf.  Those of an UPDATE have the old columns before the new ones."""
+        width, has_olds = len(self._write.names), self._command != INSERT
+        leaf = None if table_id == _MOVING else self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution)
+        is_many = rows.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX or rows.nbytes > bulk_limits.BLOCK_BYTES_MIN
+        if leaf is not None and is_many and all(each.has_columns for each in leaf.steps(self._number, self._command)):
+            part, own = leaf.part_of(writing), leaf.compiled.write.target.rows
+            if part.may_use_columns():
+                async with part.by_columns(deletes=self._command == DELETE):
+                    for batch in batches_of(rows):
+                        olds = table_batch(own, leaf.row_of(batch.columns)) if has_olds else None
+                        made = table_batch(own, leaf.row_of(batch.columns[-width:]))
+                        for steps in leaf.steps(self._number, self._command):
+                            made = await steps.columns(olds, made, part)
+                return
+        layouts = self._write.target.rows.layout.columns * (rows.num_columns // width)
+        for batch in batches_of(rows):
+            for some in slices(range(batch.num_rows), len(layouts)):
+                both = list(datum_rows(layouts, batch[some.start : some.stop]))
+                await self._routed([row[:width] for row in both] if has_olds else (), [row[-width:] for row in both], writing)
+                await trio.lowlevel.checkpoint()
+            await writing.store()
+
+
+class _SpooledRows:
+    """Implements `LaterWrite`.  write: takes the id of a leaf, and all its rows."""
+
+    def __init__(self, write: Callable[[int, pa.Table], Awaitable[None]], spooled: Spooled) -> None:
+        self._write, self._spooled = write, spooled
+        self._part: SpoolPart | None = None
+        self._pieces: dict[int, list[tuple[int, int]]] = {}
+        """By leaf: the offset and the length of each run of its rows."""
+        self._count = 0
+
+    async def add(self, olds: Batch | None, rows: Batch, leaf_ids: Numbers) -> None:
+        arrays = [*(() if olds is None else olds.columns), *rows.columns]
+        batch = pa.record_batch(arrays, names=list(map(str, range(len(arrays)))))
+        self._part = self._part or self._spooled.stack.enter_context(self._spooled.spool.part(batch.schema))
+        ids, counts = np.unique(leaf_ids, return_counts=True)
+        await self._part.add(batch if len(ids) == 1 else batch.take(np.argsort(leaf_ids, kind="stable")))
+        for table_id, count in zip(ids.tolist(), counts.tolist()):
+            self._pieces.setdefault(table_id, []).append((self._count, count))
+            self._count += count
+
+    async def finish(self) -> None:
+        assert self._part is not None, "it has got a batch"
+        table = self._part.table()
+        # Rows that move come last, so that they find the unique keys which the others have given up.
+        for table_id in sorted(self._pieces, key=lambda number: (number == _MOVING, number)):
+            await self._write(table_id, pa.concat_tables([table.slice(*piece) for piece in self._pieces[table_id]]))

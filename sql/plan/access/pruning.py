@@ -1,0 +1,109 @@
+"""Leaves out the partitions whose bounds contradict some conditions.
+
+    at >= $1 AND (kind = 'a' OR kind IS NULL)     ─▶     constraints on the operands     ─▶     in each run: limits, and from these leaves
+
+Invariants:
+- It holds no parameter's value.  So one plan serves constants, parameters and the outer rows of a join.
+- The conditions are still tested on the rows.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import balanced, column, column_of, conjuncts_of, disjuncts_of, mark, null_test, type_of
+from dsdb.sql.bind.queries.group_by import is_same
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.rewriting import rewritten
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, constraint_of, values_for
+from dsdb.sql.plan.access.spans import is_one_value
+from dsdb.sql.table.partitions.levels import Limits
+from dsdb.sql.types.sql_type import BOOL
+from dsdb.storage.datum import Datum
+
+BRANCHES_MAX = 64
+"""Branches of an OR over several operands that are pruned one by one."""
+
+
+class Pruning:
+    """The conditions on a partitioned table.  conditions: without awaited calls; outer columns are parameters in them."""
+
+    def __init__(self, source: BaseSource, conditions: Sequence[exp.Expr]) -> None:
+        assert source.tree is not None, source.table.name
+        self.tree = tree = source.tree
+        # Constraints are on columns, so each operand becomes one.
+        columns = [ColumnDescriptor(column_id=at, name=str(at), type=each.type) for at, each in enumerate(tree.operands)]
+        table, places = msgspec.structs.replace(tree.table, columns=tuple(columns)), {f"operand {at}": at for at in range(len(columns))}
+
+        def as_operand(node: exp.Expr) -> exp.Expr | None:
+            for name, operand in zip(places, source.operands):
+                if type(node) is type(operand) and (
+                    node.name == operand.name if column_of(node) else is_same(node, operand, may_miss=True)
+                ):
+                    return column(name, type_of(operand), nullable=True)
+            return None
+
+        self._constraints: dict[int, Constraint] = {}
+        """By the place of an operand: the one that gives it values."""
+        self._intervals: list[Constraint] = []
+        self._alternatives: list[list[Pruning]] = []
+        self.conditions: list[exp.Expr] = []
+        """Those that it uses."""
+        for condition in conditions:
+            found = constraint_of(_with_null(rewritten(condition, as_operand)), table, places)
+            parts = disjuncts_of(condition) if found is None else []
+            branches = [Pruning(source, conjuncts_of(part)) for part in parts] if 1 < len(parts) <= BRANCHES_MAX else []
+            if found is not None and not found.values:
+                self._intervals.append(found)
+            elif found is not None:
+                self._constraints[found.position] = min(self._constraints.get(found.position, found), found, key=_rank)
+            elif branches and all(each.conditions for each in branches):
+                self._alternatives.append(branches)
+            else:
+                continue
+            self.conditions.append(condition)
+        pinning = [self._constraints.get(at) for at in range(len(columns))]
+        self._values = [each.values[0] for each in pinning if each is not None and is_one_value(each.values)]
+        self.is_single = len(self._values) == len(columns)
+        """Whether it leaves one leaf at most."""
+
+    def leaves(self, parameters: Sequence[Datum]) -> Sequence[TableDescriptor]:
+        """Return the leaves that may have rows, in the order of their bounds."""
+        try:
+            if self.is_single:
+                leaf = self.tree.descend([value((), parameters) for value in self._values])
+                return (leaf,) if leaf.partition_key is None else ()
+            limits = self._limits(parameters)
+        except SqlError:
+            return self.tree.leaves  # a scan raises the error if it needs the value
+        found = self.tree.matching(limits) if limits else self.tree.leaves
+        for branches in self._alternatives:
+            ids = {leaf.table_id for branch in branches for leaf in branch.leaves(parameters)}
+            found = [leaf for leaf in found if leaf.table_id in ids]
+        return found
+
+    def _limits(self, parameters: Sequence[Datum]) -> dict[int, Limits]:
+        limits: dict[int, Limits] = {}
+        for each in self._intervals:
+            ends = (each.lower and each.lower(parameters), each.upper and each.upper(parameters))
+            limits[each.position] = Limits(None, [*limits.get(each.position, Limits(None)).ends, ends])
+        for place, each in self._constraints.items():
+            values = [(value, found) for value in each.values for found in values_for(value, parameters)]
+            limits[place] = Limits([found for value, found in values if found is not None or value is NULL_VALUE])
+        return limits
+
+
+def _rank(constraint: Constraint) -> tuple[bool, int]:
+    return not is_one_value(constraint.values), len(constraint.values)
+
+
+def _with_null(condition: exp.Expr) -> exp.Expr:
+    """Return a condition that IS NOT DISTINCT FROM implies, and that has a constraint; any other as it is."""
+    if not isinstance(condition, exp.NullSafeEQ):
+        return condition
+    equal = mark(exp.EQ(this=copy_of(condition.this), expression=copy_of(condition.expression)), BOOL)
+    return balanced(exp.Or, [equal, null_test(copy_of(condition.this))])
