@@ -10,11 +10,13 @@ from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidNameError,
     InvalidParameterError,
+    InvalidTextError,
     NameTooLongError,
     ObjectNotInStateError,
     SqlSyntaxError,
 )
-from dsdb.sql.parse.phrases import switch_of
+from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.text_format import parse_text
 
 _FIXED = {
     "binary": (False, "Values travel as text, which also allows other types on the two sides."),
@@ -40,7 +42,10 @@ def check_known(options: Mapping[str, str], known: Collection[str]) -> None:
 
 def is_on(options: Mapping[str, str], name: str, *, default: bool = True) -> bool:
     """Return the value of a Boolean option.  Raises SqlSyntaxError."""
-    return switch_of(name, options[name]) if name in options else default
+    try:
+        return bool(parse_text(options[name], BOOL)) if name in options else default
+    except InvalidTextError:
+        raise SqlSyntaxError(f"{name} requires a Boolean value") from None
 
 
 def check_creation(options: Mapping[str, str]) -> None:
@@ -59,7 +64,7 @@ def check_creation(options: Mapping[str, str]) -> None:
 def configured(row: Subscription, options: Mapping[str, str]) -> Subscription:
     """Return a subscription with the STORED_OPTIONS among some.  Raises SqlErrors."""
     for name, (value, hint) in _FIXED.items():
-        if name in options and (options[name].lower() == "parallel" or switch_of(name, options[name]) != value):
+        if name in options and (options[name].lower() == "parallel" or is_on(options, name) != value):
             raise FeatureNotSupportedError(f"a subscription with {name} = {options[name]} is not supported", hint=hint)
     is_on(options, "password_required")
     origin = options.get("origin", "any" if row.takes_any_origin else "none").lower()
