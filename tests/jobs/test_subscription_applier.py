@@ -99,15 +99,15 @@ class Subscriber:
 
 
 @asynccontextmanager
-async def subscriber(*tables: str, options: str = "", copied_lsn: int = 0) -> AsyncIterator[Subscriber]:
+async def subscriber(*tables: str, setup: str = "", options: str = "", copied_lsn: int = 0) -> AsyncIterator[Subscriber]:
     database = LocalDatabase()
     database.services.publishers = PostgresPublishers()
     try:
         await database.found()
         found = Subscriber(database)
-        await found.rows("".join([f"CREATE TABLE t{at} ({each}); " for at, each in enumerate(tables, 1)]) + CREATE.format(options))
+        await found.rows(setup + "".join([f"CREATE TABLE t{at} ({each}); " for at, each in enumerate(tables, 1)]) + CREATE.format(options))
         row, catalog, txn = (await found.progress()).subscription, database.catalogs.newest, database.services.begin()
-        for table in catalog.tables(row.database_id):
+        for table in [each for each in catalog.tables(row.database_id) if each.partition_of is None]:
             subscribed = SubscribedTable(row.subscription_id, table.table_id, int(table.name[1:]), "public", table.name, needs_copy=False)
             put_row(txn, replace(subscribed, lsn=copied_lsn if table.name == "t1" else 0))
         await txn.commit()
@@ -142,16 +142,29 @@ def history(rng: random.Random) -> tuple[dict[int, list[bytes]], dict[int, list[
     return transactions, states
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_a_stream_that_breaks_anywhere_leaves_whole_transactions_once(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+_PARTITIONED = """
+    CREATE TABLE t1 (id int PRIMARY KEY, n int, long text) PARTITION BY RANGE (id);
+    CREATE TABLE low (long text, n int, id int NOT NULL); ALTER TABLE t1 ATTACH PARTITION low FOR VALUES FROM (0) TO (4);
+    CREATE TABLE high PARTITION OF t1 DEFAULT;
+    CREATE TABLE t2 (long text, n int, id int NOT NULL) PARTITION BY LIST (long);
+    CREATE TABLE a PARTITION OF t2 (UNIQUE (id)) FOR VALUES IN ('a'); CREATE TABLE b PARTITION OF t2 DEFAULT;
+    CREATE TABLE t3 (id int, n int, long text) PARTITION BY LIST (n);
+    CREATE TABLE zero PARTITION OF t3 FOR VALUES IN (0); CREATE TABLE other PARTITION OF t3 DEFAULT;
+"""
+
+
+@pytest.mark.parametrize(("seed", "is_partitioned"), [(0, False), (1, False), (2, True), (3, True)])
+def test_a_stream_that_breaks_anywhere_leaves_whole_transactions_once(
+    seed: int, is_partitioned: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     rng = random.Random(seed)
     transactions, states = history(rng)
     monkeypatch.setattr(applier, "BATCH_BYTES", 7_000)
     for pause in ("PAUSE_S", "IDLE_PAUSE_S"):
-        monkeypatch.setattr(applier, pause, 0 if seed else float("inf"))
+        monkeypatch.setattr(applier, pause, 0 if seed % 2 else float("inf"))
 
     async def main() -> None:
-        async with subscriber(*KINDS) as here:
+        async with subscriber(setup=_PARTITIONED) if is_partitioned else subscriber(*KINDS) as here:
             lsn, described = 0, [relation(1), relation(2), relation(3, (0, 1, 2))]
             while lsn < max(transactions):
                 # A source may repeat transactions, and the applier may be cancelled at any step.

@@ -187,13 +187,17 @@ def test_filters_lists_and_refreshes_choose_what_comes(pair: Pair) -> None:
         CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF parts DEFAULT;
         INSERT INTO parts VALUES (1); CREATE PUBLICATION roots FOR TABLE parts WITH (publish_via_partition_root)
     """)
-    pair.here.execute("CREATE TABLE t (own int DEFAULT 7, a text, id bigint PRIMARY KEY); CREATE TABLE parts (id int PRIMARY KEY)")
+    pair.here.execute("CREATE TABLE t (own int DEFAULT 7, a text, id bigint PRIMARY KEY)")
+    pair.here.execute("CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE rest PARTITION OF parts DEFAULT")
+    pair.here.execute("CREATE TABLE one PARTITION OF parts FOR VALUES IN (1)")
     pair.subscribe("TABLE t (id, a) WHERE (id % 2 = 0)")
     pair.source.execute("UPDATE t SET id = 6 WHERE id = 1; UPDATE t SET id = 5 WHERE id = 2; INSERT INTO t VALUES (7), (8)")
     pair.catch_up()
     assert pair.here.execute("SELECT * FROM t ORDER BY id").fetchall() == [(7, "a", 4), (7, "a", 6), (7, None, 8)]
     pair.alter("ADD PUBLICATION roots")
     pair.source.execute("INSERT INTO parts VALUES (2)")
+    pair.catch_up("parts")
+    pair.source.execute("UPDATE parts SET id = 4 WHERE id = 1")
     pair.catch_up("parts")
     pair.both("CREATE TABLE later (id int)")
     pair.source.execute("ALTER PUBLICATION p ADD TABLE later; INSERT INTO later VALUES (1)")

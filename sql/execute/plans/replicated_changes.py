@@ -216,13 +216,14 @@ class _TableChanges:
         self._load = Load(target, binder, self._positions)
         self._update = _Write(bind_row_change(target, binder, self._positions))
         self._delete = _Write(bind_row_change(target, binder, None))
-        self.has_triggers = any(each.compiled.triggers is not None for each in (self._insert, self._update, self._delete))
+        family = binder.catalog.family(table.table_id) if table.partition_key is not None else (table,)
+        self.has_triggers = any(each.is_row and each.firing.holds(is_replica=True) for member in family for each in member.triggers)
         self._writer = self._insert.compiled.write.writer
         self._indexed = frozenset(self._writer.primary.inputs).union(*[index.inputs for index in self._writer.secondary])
 
     @cached_property
     def _finder(self) -> RowFinder:
-        return row_finder(self._writer, self._positions, self._sent.identity)
+        return row_finder(self._delete.compiled, self._positions, self._sent.identity)
 
     async def write(self, changes: Sequence[RowChange], execution: Execution) -> None:
         readers = [_reader(self._table.columns[at], execution) for at in self._positions]

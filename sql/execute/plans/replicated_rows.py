@@ -2,12 +2,13 @@
 
     a unique index has only columns of the identity    one read of its keys, and one of the rows
     no index has                                       one scan of the table; rows are equal if their values print alike
+    the table is partitioned                           one of these in the leaf that the identity leads to; else in every leaf
 
 So types without an equality, such as json, can be part of an identity, and NULL equals NULL.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Mapping, Sequence
 from contextlib import aclosing
 
 import pyarrow as pa
@@ -15,6 +16,8 @@ import pyarrow.compute as pc
 
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.writes.leaves import Leaves
+from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows
@@ -47,8 +50,11 @@ class RowFinder(ABC):
         """Return the stored rows for some keys with their values.  counts: so many rows of each key are enough.  Raises PortError."""
 
 
-def row_finder(writer: TableWriter, positions: Sequence[int], identity: Sequence[int]) -> RowFinder:
-    """Choose how to find rows.  positions: in the table, of the sent columns; identity: the numbers of some of these."""
+def row_finder(write: CompiledWrite, positions: Sequence[int], identity: Sequence[int]) -> RowFinder:
+    """Choose how to find the rows of a write's table.  positions: of the sent columns; identity: the numbers of some of these."""
+    writer = write.write.writer
+    if write.leaves is not None:
+        return _InLeaves(writer, write.leaves, positions, identity)
     columns = writer.table.columns
     known = {columns[positions[number]].column_id: number for number in identity if not columns[positions[number]].nullable}
     for entries in (writer.primary, *writer.secondary):
@@ -84,7 +90,7 @@ class _ByIndex(RowFinder):
         return found
 
 
-class _ByScan(RowFinder):
+class _ByValues(RowFinder):
     def __init__(self, writer: TableWriter, positions: Sequence[int], identity: Sequence[int]) -> None:
         self._rows, self._positions, self._pick = writer.rows, positions, picker(positions)
         self._printers = [(number, text_writer(writer.table.columns[positions[number]].type)) for number in identity]
@@ -93,6 +99,8 @@ class _ByScan(RowFinder):
     def key(self, values: Sequence[Datum]) -> Hashable:
         return tuple([None if values[number] is None else text_of(values[number]) for number, text_of in self._printers])
 
+
+class _ByScan(_ByValues):
     async def find(
         self, wanted: Mapping[Hashable, Sequence[Datum]], counts: Mapping[Hashable, int], execution: Execution
     ) -> dict[Hashable, list[Row]]:
@@ -115,3 +123,44 @@ class _ByScan(RowFinder):
                             equals.append(row)
                     await pause(part)
         return found
+
+
+class _InLeaves(_ByValues):
+    def __init__(self, writer: TableWriter, leaves: Leaves[CompiledWrite], positions: Sequence[int], identity: Sequence[int]) -> None:
+        super().__init__(writer, positions, identity)
+        self._leaves = leaves
+        self._is_routed = leaves.keys.positions <= {positions[number] for number in identity}
+        sent = {position: number for number, position in enumerate(positions)}
+        self._row_of = picker([sent.get(at, len(positions)) for at in range(len(writer.table.columns))])
+        """Takes the values, followed by NULL."""
+
+    async def find(
+        self, wanted: Mapping[Hashable, Sequence[Datum]], counts: Mapping[Hashable, int], execution: Execution
+    ) -> dict[Hashable, list[Row]]:
+        found: dict[Hashable, list[Row]] = {}
+        for table_id, keys in (await self._by_leaf(wanted)).items():
+            leaf = self._leaves.of(self._leaves.keys.tree.by_id[table_id], execution)
+            finder = row_finder(leaf.compiled, [leaf.places.index(at) for at in self._positions], self.numbers)
+            own_keys = {key: finder.key(wanted[key]) for key in keys}
+            own_wanted, own_counts = (
+                {own: wanted[key] for key, own in own_keys.items()},
+                {own: counts[key] for key, own in own_keys.items()},
+            )
+            for rows in (await finder.find(own_wanted, own_counts, execution)).values():
+                for row in map(leaf.whole_row, rows):
+                    found.setdefault(self.key(self._pick(row)), []).append(row)
+        return found
+
+    async def _by_leaf(self, wanted: Mapping[Hashable, Sequence[Datum]]) -> Mapping[int, Collection[Hashable]]:
+        """Return the keys that each leaf may have."""
+        keys = self._leaves.keys
+        if not self._is_routed:
+            return {leaf.table_id: wanted for leaf in keys.tree.leaves}
+        by_leaf: dict[int, list[Hashable]] = {}
+        for part in slices(list(wanted), len(self._positions)):
+            for key in part:
+                table = keys.tree.descend(keys.values(self._row_of((*wanted[key], None)), ()))
+                if table.partition_key is None:
+                    by_leaf.setdefault(table.table_id, []).append(key)
+            await pause(part)
+        return by_leaf
