@@ -208,6 +208,19 @@ def test_filters_lists_and_refreshes_choose_what_comes(pair: Pair) -> None:
     assert (pair.value("SELECT count(*) FROM parts"), pair.shown("tables")) == (2, 2)
 
 
+def test_partitions_are_followed_one_by_one_and_truncated_together(pair: Pair) -> None:
+    pair.both("""
+        CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id);
+        CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1, 2); CREATE TABLE p2 PARTITION OF p DEFAULT;
+        CREATE TABLE c (id int REFERENCES p) PARTITION BY LIST (id); CREATE TABLE c1 PARTITION OF c DEFAULT
+    """)
+    pair.source.execute("INSERT INTO p VALUES (1), (2), (3); INSERT INTO c VALUES (1)")
+    pair.subscribe()
+    for text in ("SELECT", "UPDATE p SET id = id + 10 WHERE id > 1", "TRUNCATE p, c; INSERT INTO p VALUES (1)"):
+        pair.source.execute(text)
+        pair.catch_up("p1", "p2", "c")
+
+
 def test_a_conflict_stops_it_until_somebody_acts(pair: Pair) -> None:
     pair.both("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1)")
     pair.subscribe(options="disable_on_error")

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 
+from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError
@@ -176,6 +177,8 @@ def test_rows_match_the_columns_of_their_table() -> None:
         assert isinstance(steering, LocalSteering)
         steering.doing = [JobInfo(kind="drain", range_id=None, node_id=1, what="", started_us=None, left=3, unit="leases")]
         await database.run(SessionState(), "CREATE TABLE analyzed (id INT PRIMARY KEY); ANALYZE analyzed")
+        database.services.publishers = PostgresPublishers()
+        await database.run(SessionState(), "CREATE SUBSCRIPTION s CONNECTION '' PUBLICATION p WITH (connect = false)")
         for name, table in SYSTEM_TABLES.items():
             [(result, found)] = await database.run(SessionState(), f"SELECT * FROM system.{name}")
             assert [(column.name, column.type) for column in result.columns] == [(column.name, column.type) for column in table.columns]

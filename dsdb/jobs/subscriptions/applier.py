@@ -57,11 +57,8 @@ class Stream(Protocol):
 
 
 class _Truncation(msgspec.Struct, frozen=True):
-    """is_whole: it has all tables that the source has emptied together, so that their foreign keys allow a TRUNCATE."""
-
     table_ids: list[int]
     restarts_identity: bool
-    is_whole: bool
 
 
 _Item: TypeAlias = RowChange | _Truncation
@@ -182,7 +179,7 @@ class Applier:
 
     def _truncation(self, txn: _Transaction, truncate: pgoutput.Truncate) -> _Truncation | None:
         ids = [table.table_id for oid in truncate.oids if (table := self._relations.table(oid, txn.lsn)) is not None]
-        return _Truncation(ids, truncate.restarts_identity, len(ids) == len(truncate.oids)) if ids else None
+        return _Truncation(ids, truncate.restarts_identity) if ids else None
 
     async def _write_part(self, txn: _Transaction) -> None:
         """Write what has come of a large transaction, and commit it if that is all.  After a failure the source must send it again."""
@@ -230,10 +227,8 @@ class Applier:
                 changes.append(item)
                 continue
             await self._target.write(changes)
-            changes, names = [], [name for _, name in await self._target.tables(item.table_ids)]
-            truncate = f"TRUNCATE {', '.join(names)}{' RESTART IDENTITY' if item.restarts_identity else ''}"
-            for text in [truncate] if item.is_whole else [f"DELETE FROM {name}" for name in names]:
-                await self._target.run(text)
+            await self._target.truncate(item.table_ids, restarts_identity=item.restarts_identity)
+            changes = []
         await self._target.write(changes)
 
     async def _commit(self, txns: Sequence[_Transaction], lsn: int) -> None:

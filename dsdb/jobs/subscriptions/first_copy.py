@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 import pyarrow as pa
 from msgspec.structs import replace
 
-from dsdb.jobs.subscriptions.target import Target
+from dsdb.jobs.subscriptions.target import Target, name_in
 from dsdb.postgres_client.publishers import PostgresPublisher
 from dsdb.protocol.postgres.copy_rows import RowReader
 from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable
@@ -63,12 +63,15 @@ async def _copy(
 ) -> SubscribedTable:
     on_rows(table.table_id, 0)
     await target.begin()
-    [(described, name)] = await target.tables([table.table_id])
+    catalog = await target.catalog([table.table_id])
+    described = catalog.table_by_id(table.table_id)
+    assert described is not None, "the target has checked that"
     sent_positions(described, found.columns)
     await source.begin_copy(found)
     names = [column for column, _ in found.columns]
     listed = f" ({', '.join(map(quoted_name, names))})" if names else ""
-    rows = await target.run(f"COPY {name}{listed} FROM STDIN", _SourceRows(source, names, lambda count: on_rows(table.table_id, count)))
+    stream = _SourceRows(source, names, lambda count: on_rows(table.table_id, count))
+    rows = await target.run(f"COPY {name_in(catalog, described)}{listed} FROM STDIN", stream)
     table = replace(table, needs_copy=False, rows=rows, columns=found.columns)
     await target.commit(target.origin.lsn, [table])
     return table

@@ -15,6 +15,7 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.subscriptions import Origin, SubscribedTable, Subscription, put_origin, put_row, read_origin
 from dsdb.sql.catalog.search_path import schema_name
@@ -34,6 +35,11 @@ class SupersededError(SqlError):
     """The subscription was altered or dropped, or another run has begun."""
 
     sqlstate = "57000"
+
+
+def name_in(catalog: Catalog, table: TableDescriptor) -> str:
+    """Return the name of a table for statements."""
+    return f"{quoted_name(schema_name(catalog, table))}.{quoted_name(table.name)}"
 
 
 class Target:
@@ -80,16 +86,28 @@ class Target:
         """Begin a transaction."""
         await self.run("BEGIN ISOLATION LEVEL REPEATABLE READ")
 
-    async def tables(self, table_ids: Sequence[int]) -> list[tuple[TableDescriptor, str]]:
-        """Return some tables as the open transaction sees them, each with its name for statements."""
-        found: list[tuple[TableDescriptor, str]] = []
+    async def catalog(self, table_ids: Sequence[int]) -> Catalog:
+        """Return the catalogue of the open transaction, which has some tables."""
+        found: list[Catalog] = []
 
         async def find(execution: Execution) -> None:
-            tables = filter(None, map(execution.catalog.table_by_id, table_ids))
-            found[:] = [(each, f"{quoted_name(schema_name(execution.catalog, each))}.{quoted_name(each.name)}") for each in tables]
+            found.append(execution.catalog)
 
         await self._step(table_ids, find)
-        return found
+        return found[-1]
+
+    async def truncate(self, table_ids: Sequence[int], *, restarts_identity: bool) -> None:
+        """Empty some tables.  If others refer to them, delete their rows instead: foreign keys are off, but TRUNCATE would refuse."""
+        catalog = await self.catalog(table_ids)
+        tables = {each.table_id: each for table_id in table_ids for each in catalog.family(table_id)}
+        # The source names only the partitions of a partitioned table.
+        referring = [each for table in tables.values() for child in catalog.children(table) for each in catalog.family(child.table_id)]
+        if all(each.table_id in tables or each.partition_key is not None for each in referring):
+            names = {each.table_id: name_in(catalog, each) for each in (*tables.values(), *referring)}
+            await self.run(f"TRUNCATE {', '.join(names.values())}{' RESTART IDENTITY' if restarts_identity else ''}")
+            return
+        for table_id in table_ids:
+            await self.run(f"DELETE FROM {name_in(catalog, tables[table_id])}")
 
     async def write(self, changes: Sequence[RowChange]) -> None:
         """Write changes in the open transaction."""

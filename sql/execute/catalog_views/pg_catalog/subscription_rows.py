@@ -11,8 +11,10 @@ from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.execute.catalog_views.hidden_values import HIDDEN
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
+from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.cluster import process_id
+from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 
@@ -96,9 +98,14 @@ SUBSCRIPTION_VIEWS: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields
 
 
 async def subscription_rows(execution: Execution) -> list[Row]:
-    """Return the rows of system.subscriptions.  Raises PortError."""
+    """Return the rows of system.subscriptions.  Like the other tables there, it can be read in an outage."""
     rows: list[Row] = []
-    for found in await all_progress(execution.services.begin(), execution.catalog):
+    try:
+        listed = await all_progress(execution.services.begin(), execution.catalog)
+    except PortError as failure:
+        execution.notices.append(Notice(f"the subscriptions are missing: {failure}", "01000", "WARNING"))
+        return rows
+    for found in listed:
         row, now_us = found.subscription, execution.services.now()
         database = execution.catalog.database_by_id(row.database_id)
         error = (row.why if execution.access.role.is_superuser else HIDDEN) if row.why else None
