@@ -30,6 +30,7 @@ from dsdb.publishing.sources import Source, sources_of
 from dsdb.publishing.transactions import Messages, Tables, TransactionEncoder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import VERSION_KEY, load_catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.subscriptions import ORIGINS
 from dsdb.sql.errors import (
     CannotConnectNowError,
@@ -213,9 +214,9 @@ class CommitStream:
             moved.add(table_id)
             if was is None or not is_rewritten(was, table):
                 await add_all_rows(changes, table, ts, begin)
-                if was is not None and "truncate" in source.filters:
+                if was is not None and "truncate" in source.filters and _is_emptied(source.shown, old.catalog):
                     truncated.append(table_id)
-                    restarts |= _has_restarted(table_id, old.catalog, new.catalog)
+                    restarts |= _has_restarted(source.shown.table_id, old.catalog, new.catalog)
             elif table_id in old.sources:
                 self._forms.use(old.catalog, old.database)
                 former[table_id] = Relation(old.sources[table_id], self._forms)
@@ -279,6 +280,12 @@ class _Relations(dict[int, Relation]):
     def __missing__(self, table_id: int) -> Relation:
         relation = self[table_id] = Relation(self._sources[table_id], self._forms)
         return relation
+
+
+def _is_emptied(shown: TableDescriptor, old: Catalog) -> bool:
+    """Tell whether TRUNCATE of a table has also named the table as which it is shown."""
+    key, was = shown.partition_key, old.table_by_id(shown.table_id)
+    return key is None or key.truncations > (0 if was is None or was.partition_key is None else was.partition_key.truncations)
 
 
 def _has_restarted(table_id: int, old: Catalog, new: Catalog) -> bool:

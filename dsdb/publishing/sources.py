@@ -28,22 +28,25 @@ class Source(NamedTuple):
 
 
 def sources_of(publications: Sequence[PublicationDescriptor], catalog: Catalog, database_id: int) -> dict[int, Source]:
-    """Return the published tables by id.  Raises FeatureNotSupportedError if the column lists of a table differ."""
+    """Return the published tables that store rows, by id.  Raises FeatureNotSupportedError if the column lists of a table differ."""
     sources: dict[int, Source] = {}
     for table in catalog.tables(database_id) if publications else ():
         found = [(each, published) for each in publications if (published := published_by(each, table, catalog)) is not None]
-        if found:
+        if found and table.partition_key is None:
             sources[table.table_id] = _source(table, found, catalog)
     return sources
 
 
 def _source(table: TableDescriptor, found: Sequence[tuple[PublicationDescriptor, Published]], catalog: Catalog) -> Source:
-    shown = found[0][1].shown
-    lists = {tuple([column.name for column in published.columns]) for _, published in found}
+    """The publications that show a partition as its highest ancestor decide its columns and rows.  All decide its commands."""
+    shown = min([published.shown for _, published in found], key=lambda each: len(catalog.ancestors(each.table_id)))
+    deciding = [(each, published) for each, published in found if published.shown.table_id == shown.table_id]
+    lists = {tuple([column.name for column in published.columns]) for _, published in deciding}
     if len(lists) > 1:
         raise FeatureNotSupportedError(f'cannot use different column lists for table "{shown.name}" in different publications')
     filters: dict[str, tuple[str, ...]] = {}
     for command in COMMANDS:
-        if texts := [row_filter(published.listed, shown) for each, published in found if command in each.commands]:
+        if any(command in each.commands for each, _ in found):
+            texts = [row_filter(published.listed, shown) for each, published in deciding if command in each.commands]
             filters[command] = () if None in texts else tuple(filter(None, texts))
     return Source(table, shown, schema_name(catalog, shown), lists.pop(), filters, all(each.is_local_only for each, _ in found))

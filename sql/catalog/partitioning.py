@@ -48,6 +48,8 @@ class PartitionKey(msgspec.Struct, frozen=True, kw_only=True):
     """Grows whenever the table gets or loses a partition, so that no transaction commits with an older set of them."""
     moves: int = 0
     """Grows if that partition may have rows, which reads of the past would then miss or wrongly find."""
+    truncations: int = 0
+    """Counts TRUNCATE of the whole table.  A publication through the root sends that, and not TRUNCATE of partitions."""
 
 
 class PartitionBound(msgspec.Struct, frozen=True, kw_only=True):

@@ -26,11 +26,13 @@ class Published(NamedTuple):
 
 
 def published_by(publication: PublicationDescriptor, table: TableDescriptor, catalog: CatalogSnapshot) -> Published | None:
-    """Return how a publication has the rows of a table; None if it does not."""
-    if _is_implied(publication, table, catalog):
-        return Published(table, None)
-    listed = publication.listed.get(table.table_id)
-    return None if listed is None else Published(table, listed)
+    """Return how a publication has the rows of a table, itself or as a partition; None if it does not."""
+    line = (table, *catalog.ancestors(table.table_id))
+    members = [each for each in line if each.table_id in publication.listed or _is_implied(publication, each, catalog)]
+    if not members or why_unpublishable(table, catalog) is not None:
+        return None
+    shown = members[-1] if publication.is_via_root else table
+    return Published(shown, None if _is_implied(publication, shown, catalog) else publication.listed.get(shown.table_id))
 
 
 def _is_implied(publication: PublicationDescriptor, table: TableDescriptor, catalog: CatalogSnapshot) -> bool:

@@ -29,14 +29,17 @@ SCHEMA = """
     CREATE TABLE other."Log" (line TEXT, n INT); ALTER TABLE other."Log" REPLICA IDENTITY FULL;
     CREATE TABLE codes (id INT PRIMARY KEY, code INT NOT NULL); CREATE UNIQUE INDEX by_code ON codes (code);
     ALTER TABLE codes REPLICA IDENTITY USING INDEX by_code;
-    CREATE TABLE big (id INT PRIMARY KEY, n INT UNIQUE); CREATE TABLE chosen (id INT PRIMARY KEY, shown TEXT, secret TEXT)
+    CREATE TABLE big (id INT PRIMARY KEY, n INT UNIQUE); CREATE TABLE chosen (id INT PRIMARY KEY, shown TEXT, secret TEXT);
+    CREATE TABLE events (id INT PRIMARY KEY, note TEXT) PARTITION BY RANGE (id);
+    CREATE TABLE early PARTITION OF events FOR VALUES FROM (0) TO (10); CREATE TABLE late PARTITION OF events DEFAULT
 """
-TABLES = ("users", "orders", 'other."Log"', "codes", "big")
+TABLES = ("users", "orders", 'other."Log"', "codes", "big", "events")
 FIRST_ROWS = r"""
     INSERT INTO users SELECT i, 'u' || i, 'sad', i, '2024-01-01 12:00+02', ARRAY['ä b', NULL], '{"a": [1]}', 1.50, '\x00ff', 0.1
         FROM generate_series(1, 5) AS i;
     INSERT INTO orders (user_id, total) VALUES (1, 10), (2, 20); INSERT INTO other."Log" VALUES ('a', 1), ('a', 1), (NULL, 2);
-    INSERT INTO codes VALUES (1, 1), (2, 2), (3, 3); INSERT INTO chosen VALUES (1, 'odd', 'x'), (2, 'even', 'x')
+    INSERT INTO codes VALUES (1, 1), (2, 2), (3, 3); INSERT INTO chosen VALUES (1, 'odd', 'x'), (2, 'even', 'x');
+    INSERT INTO events VALUES (1, 'a'), (2, 'b'), (20, 'c')
 """
 CHANGES = (
     r"INSERT INTO users VALUES (6, 'ü6', 'glad', 6, 'infinity', '{}', 'null', 'NaN', '\x', '-0')",
@@ -48,6 +51,7 @@ CHANGES = (
     "UPDATE big SET n = n + 1",
     "INSERT INTO chosen VALUES (4, 'four', 'x'), (5, 'five', 'x'); UPDATE chosen SET id = 6 WHERE id = 1; DELETE FROM chosen WHERE id = 2",
     "ALTER TABLE users ALTER age TYPE BIGINT, ALTER email TYPE TEXT USING upper(email)",
+    "UPDATE events SET id = id + 8, note = 'moved'",
     "TRUNCATE orders; INSERT INTO orders (user_id, total) VALUES (3, 30)",
 )
 
@@ -109,7 +113,8 @@ def test_a_subscriber_copies_and_follows(node: Server, postgres: PostgresServer,
         target.execute(SCHEMA)
         source.execute(SCHEMA)
         source.execute(FIRST_ROWS)
-        source.execute("CREATE PUBLICATION most FOR TABLE users, orders, codes, big, TABLES IN SCHEMA other")
+        source.execute("CREATE PUBLICATION most FOR TABLE users, orders, codes, big, events, TABLES IN SCHEMA other")
+        source.execute(f"ALTER PUBLICATION most SET (publish_via_partition_root = {binary})".encode())
         source.execute('CREATE PUBLICATION "Even" FOR TABLE chosen (id, shown) WHERE (id % 2 = 0)')
         options = f"WITH (binary = {binary}, streaming = on)"
         target.execute(f"""CREATE SUBSCRIPTION copy CONNECTION '{conninfo(database)}' PUBLICATION most, "Even" {options}""".encode())

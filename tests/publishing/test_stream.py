@@ -129,6 +129,35 @@ async def test_a_column_that_a_job_fills_changes_no_row(scene: Scene) -> None:
 
 
 @on_a_node
+async def test_partitions_are_sent_as_themselves_or_as_their_root(scene: Scene) -> None:
+    await scene.follow(
+        """CREATE TABLE t (id INT PRIMARY KEY, n INT) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
+        CREATE TABLE high PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY LIST (id);
+        CREATE TABLE rest (n INT, id INT PRIMARY KEY); ALTER TABLE high ATTACH PARTITION rest DEFAULT;
+        CREATE PUBLICATION p FOR TABLE t; CREATE PUBLICATION q FOR TABLE high WITH (publish_via_partition_root)""",
+        "publication_names 'p,q'",
+    )
+    assert await scene.sent("INSERT INTO t VALUES (1, 0), (11, 0)", "TRUNCATE t") == [
+        ["relation low d *id n", "insert low 1,0", "relation high d *id n", "insert high 11,0"],
+        ["truncate low high"],
+    ]
+    await scene.sql.rows("ALTER PUBLICATION p SET (publish_via_partition_root); ALTER PUBLICATION p SET TABLE t WHERE (id <> 12)")
+    assert await scene.sent(
+        "INSERT INTO t VALUES (1, 0), (11, 0), (12, 0)",
+        "UPDATE t SET id = 13, n = 5 WHERE id = 1",
+        "CREATE TABLE late PARTITION OF t DEFAULT; INSERT INTO t VALUES (30, 0)",
+        "TRUNCATE high, low, late",
+        "TRUNCATE t; INSERT INTO rest VALUES (7, 14)",
+        "ALTER TABLE t DETACH PARTITION low; INSERT INTO low VALUES (2, 0); DROP TABLE late",
+    ) == [
+        ["relation t d *id n", "insert t 1,0", "insert t 11,0"],
+        ["delete t 1,", "insert t 13,5"],
+        ["insert t 30,0"],
+        ["truncate t", "insert t 14,7"],
+    ]
+
+
+@on_a_node
 async def test_a_publication_counts_from_its_commit(scene: Scene) -> None:
     await scene.follow("CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE keyless (n INT); CREATE PUBLICATION p")
     early = await connect(scene.hosts.network, scene.host.address)

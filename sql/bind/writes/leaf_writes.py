@@ -10,6 +10,7 @@ import msgspec
 
 from dsdb.sql.bind.writes.bound_write import Action, Numbered, Write
 from dsdb.sql.bind.writes.conflicts import check_arbiters
+from dsdb.sql.bind.writes.replica_identity import check_replica_identity
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -40,6 +41,7 @@ def bind_leaf_write(write: Write, tree: PartitionTree, leaf: TableDescriptor, bi
         conflict = conflict._replace(arbiters=arbiters, update=conflict.update and of_leaf(conflict.update), excluded=excluded)
     performed = [*actions, *filter(None, [conflict and conflict.update])]
     commands = {each.command for each in performed}
+    check_replica_identity(leaf, [each.command for each in performed], binder.catalog)
     # A row that moves is deleted and inserted.
     commands |= {INSERT, DELETE} if any(each.command == UPDATE for each in actions) else set()
     assigned = [at for action in performed if action.command == UPDATE for at in action.assigned]

@@ -15,8 +15,11 @@ _VERBS = {UPDATE: "update", DELETE: "delete from"}
 
 
 def check_replica_identity(table: TableDescriptor, commands: Iterable[str], catalog: CatalogSnapshot) -> None:
-    """Check a table for the commands of a write.  Raises ObjectNotInStateError, InvalidColumnReferenceError."""
-    for command in [each for each in commands if each in _VERBS]:
+    """Check a table for the commands of a write.  Raises ObjectNotInStateError, InvalidColumnReferenceError.
+
+    A partitioned table passes: each leaf is checked when the first row comes to it.
+    """
+    for command in [each for each in commands if each in _VERBS and table.partition_key is None]:
         for publication in catalog.publications(table.database_id):
             if command not in publication.commands or (published := published_by(publication, table, catalog)) is None:
                 continue

@@ -313,3 +313,54 @@ everything
 of_schema
 some_rows
 SELECT 3
+
+# Partitions.
+
+CREATE TABLE root (id INT, n INT) PARTITION BY LIST (id); CREATE TABLE middle PARTITION OF root FOR VALUES IN (1) PARTITION BY LIST (n);
+CREATE TABLE leaf PARTITION OF middle DEFAULT; CREATE TABLE other_leaf PARTITION OF root FOR VALUES IN (2); INSERT INTO root VALUES (1, 1), (2, 2);
+CREATE PUBLICATION by_leaves FOR TABLE root, leaf WHERE (n > 0); CREATE PUBLICATION by_root FOR TABLE middle (id, n), leaf WITH (publish_via_partition_root, publish = insert);
+SELECT * FROM pg_publication_tables WHERE pubname LIKE 'by%' ORDER BY 1, 3;
+---
+CREATE TABLE
+CREATE TABLE
+CREATE TABLE
+CREATE TABLE
+INSERT 0 2
+CREATE PUBLICATION
+CREATE PUBLICATION
+pubname | schemaname | tablename | attnames | rowfilter
+by_leaves | public | leaf | {id,n} | (n > 0)
+by_leaves | public | other_leaf | {id,n} | NULL
+by_root | public | middle | {id,n} | NULL
+SELECT 3
+
+ALTER PUBLICATION by_leaves SET TABLE root WHERE (id = 1);
+---
+22023 cannot use a column list or WHERE for partitioned table "root" in publication "by_leaves"
+hint: Set publish_via_partition_root, or give them to its partitions.
+
+ALTER PUBLICATION by_root SET (publish_via_partition_root = false);
+---
+22023 cannot use a column list or WHERE for partitioned table "middle" in publication "by_root"
+hint: Set publish_via_partition_root, or give them to its partitions.
+
+ALTER TABLE root REPLICA IDENTITY FULL;
+---
+ALTER TABLE
+
+DELETE FROM root WHERE id = 2;
+---
+55000 cannot delete from table "other_leaf" because it does not have a replica identity and publishes deletes
+hint: Give it a primary key, or run ALTER TABLE ... REPLICA IDENTITY FULL.
+
+ALTER TABLE other_leaf REPLICA IDENTITY FULL; DELETE FROM root WHERE id = 2;
+---
+ALTER TABLE
+DELETE 1
+
+DROP TABLE root; SELECT count(*) FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname LIKE 'by%';
+---
+DROP TABLE
+count
+0
+SELECT 1

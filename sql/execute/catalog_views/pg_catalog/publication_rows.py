@@ -80,7 +80,8 @@ def publication_tables(shown: Shown, name: str) -> str:
 def _tables(shown: Shown, publication: PublicationDescriptor) -> Iterator[Published]:
     """Yield the tables that subscribers know a publication by."""
     for table in shown.catalog.tables(shown.database_id):
-        if (found := published_by(publication, table, shown.catalog)) is not None:
+        found = published_by(publication, table, shown.catalog)
+        if found is not None and found.shown is table and (publication.is_via_root or table.partition_key is None):
             yield found
 
 

@@ -12,7 +12,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.publications import listed_table, with_options
-from dsdb.sql.catalog.catalog import key_of
+from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.publications import ListedSchema, ListedTable, PublicationDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -48,6 +48,7 @@ def plan_publication(statement: PublicationStatement, binder: StatementBinder) -
         new = with_options(old, statement.options)
         if statement.tables or statement.schemas:
             new = _with_objects(new, statement, present)
+        _check_roots(new, editor.catalog)
         editor.put(new)
         # A publication is in no schema, so the usual check of rights does not fit.
         editor.excused.add(key_of(new))
@@ -77,6 +78,15 @@ def _found(statement: PublicationStatement, binder: StatementBinder) -> Publicat
     assert isinstance(found, Publication), found
     found.check_owner(binder.access)
     return found.held
+
+
+def _check_roots(publication: PublicationDescriptor, catalog: Catalog) -> None:
+    """Refuse a column list or row filter that would have no effect.  Raises InvalidParameterError."""
+    for each in () if publication.is_via_root else publication.tables:
+        table = catalog.table_by_id(each.table_id)
+        if table is not None and table.partition_key is not None and (each.columns or each.condition is not None):
+            message = f'cannot use a column list or WHERE for partitioned table "{table.name}" in publication "{publication.name}"'
+            raise InvalidParameterError(message, hint="Set publish_via_partition_root, or give them to its partitions.")
 
 
 def _with_objects(old: PublicationDescriptor, statement: PublicationStatement, binder: StatementBinder) -> PublicationDescriptor:

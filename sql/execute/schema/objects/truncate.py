@@ -64,9 +64,8 @@ def _edit(statement: TruncateStatement, execution: Execution) -> Edit:
         if not execution.is_in_block and any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers):
             raise BlockNeededError
         for table in tables:
-            if table.partition_key is None:
-                editor.excused.add(("table", table.table_id))
-                editor.replace_table(table, _emptied(completed(table)))
+            editor.excused.add(("table", table.table_id))
+            editor.replace_table(table, _emptied(table))
             for column in table.columns if statement.restart_identity else ():
                 sequence = editor.catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
                 is_parents = sequence is not None and table.partition_of is not None and sequence.owner_table_id != table.table_id
@@ -109,7 +108,11 @@ def _tables(statement: TruncateStatement, catalog: Catalog, execution: Execution
 
 
 def _emptied(table: TableDescriptor) -> TableDescriptor:
-    """Return the table with new indexes."""
+    """Return the table with new indexes; a partitioned one, which has no rows, with a mark."""
+    if (key := table.partition_key) is not None:
+        key = msgspec.structs.replace(key, truncations=key.truncations + 1)
+        return msgspec.structs.replace(table, version=table.version + 1, partition_key=key)
+    table = completed(table)
     fresh = [msgspec.structs.replace(index, index_id=table.next_index_id + at) for at, index in enumerate((table.primary, *table.indexes))]
     return msgspec.structs.replace(
         table, version=table.version + 1, primary=fresh[0], indexes=tuple(fresh[1:]), next_index_id=table.next_index_id + len(fresh)
