@@ -7,6 +7,7 @@ START_REPLICATION SLOT name LOGICAL X/X [(option [value], …)]
 """
 
 import re
+from collections.abc import Callable
 from typing import TypeAlias
 
 import msgspec
@@ -133,7 +134,7 @@ def parse_replication_command(text: str) -> ReplicationCommand | None:
     if first is None or first[1] not in _PARSERS:
         return None
     tokens = _Tokens(text[first.end() :])
-    command: ReplicationCommand = _PARSERS[first[1]](tokens)
+    command = _PARSERS[first[1]](tokens)
     tokens.end()
     return command
 
@@ -195,7 +196,7 @@ def _names(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-_PARSERS = {
+_PARSERS: dict[str, Callable[[_Tokens], ReplicationCommand]] = {
     "IDENTIFY_SYSTEM": lambda _: IdentifySystem(),
     "CREATE_REPLICATION_SLOT": _create,
     "DROP_REPLICATION_SLOT": lambda tokens: DropSlot(name=tokens.name(), waits=tokens.take("WAIT")),

@@ -43,12 +43,14 @@ _SIGNATURES = {
         now():timestamptz pg_collation_for(each):text pg_column_size(each):int4 pg_extension_update_paths(name):*record
         pg_get_object_address(text,text[],text[]):record pg_identify_object(oid,oid,int4):record
         pg_identify_object_as_address(oid,oid,int4):record pg_listening_channels():*text pg_options_to_table(text[]):*record
-        pg_sequence_parameters(oid):record pg_tablespace_databases(oid):*oid row_to_json(record):json row_to_json(record,bool):json
-        session_user():name show_limit():float4 statement_timestamp():timestamptz timestamptz(date,time):timestamptz
-        to_json(anyelement):json to_jsonb(anyelement):jsonb transaction_timestamp():timestamptz ts_debug(regconfig,text):*record
-        ts_debug(text):*record ts_parse(text,text):*record ts_token_type(text):*record version():text""",
+        pg_get_publication_tables(text):*record pg_sequence_parameters(oid):record pg_tablespace_databases(oid):*oid
+        row_to_json(record):json row_to_json(record,bool):json session_user():name show_limit():float4
+        statement_timestamp():timestamptz timestamptz(date,time):timestamptz to_json(anyelement):json to_jsonb(anyelement):jsonb
+        transaction_timestamp():timestamptz ts_debug(regconfig,text):*record ts_debug(text):*record ts_parse(text,text):*record
+        ts_token_type(text):*record version():text""",
     Volatility.VOLATILE: """
         pg_partition_ancestors(regclass):*regclass pg_partition_tree(regclass):*record pg_sleep_for(interval):void
+        pg_create_logical_replication_slot(name,name,bool,bool):record pg_replication_slot_advance(name,pg_lsn):record
         pg_sleep_until(timestamptz):void set_limit(float4):float4 timeofday():text""",
 }
 """A star marks a function that returns a set, and three dots a variadic one."""
