@@ -95,7 +95,7 @@ product | group_concat | concat_all | product | round | percentile_disc
 30 | a,b,c | cba | 9 | 1.26 | 3
 SELECT 1
 
-SELECT g, n, grouping(g, n), tally(*), product(id) FROM t WHERE g < 3 GROUP BY ROLLUP (g, n) HAVING product(id) > 2 ORDER BY product(id) DESC LIMIT 4;
+SELECT g, n, grouping(g, n), tally(*), product(id) FROM t WHERE g < 3 GROUP BY ROLLUP (g, n) HAVING product(id) > 2 ORDER BY product(id) DESC, n LIMIT 4;
 ---
 g | n | grouping | tally | product
 NULL | NULL | 3 | 5 | 120
