@@ -186,6 +186,8 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Of a partition: the name of the parent's index that it belongs to."""
     is_valid: bool = True
     """Of a partitioned table: whether all partitions have it."""
+    statistics_targets: tuple[int, ...] = ()
+    """Of SET STATISTICS for each column of the key, -1 for the default; none if all have the default.  They have no effect."""
 
     @property
     def refuses_duplicates(self) -> bool:

@@ -311,7 +311,7 @@ WITHOUT_IDS = {
     "RowTtl": "batch_rows",
     "SqlType": "precision scale length modifier",
     "EnumLabels": "values adding",
-    "IndexDescriptor": "index_id stored buckets rows_id hashed other_nulls",
+    "IndexDescriptor": "index_id stored buckets rows_id hashed other_nulls statistics_targets",
     "IndexColumn": "column_id",
     "IndexExpression": "column_id",
     "CheckDescriptor": "not_null",
@@ -322,6 +322,7 @@ WITHOUT_IDS = {
     "DomainName": "validations",
     "ViewReference": "columns",
     "ListedTable": "columns",
+    "Implementation": "state_bytes",
     "Grant": "rights grantable column_id",
     "SequenceDescriptor": "increment start minimum maximum cache owner_column_id generation",
 }

@@ -171,6 +171,7 @@ def with_copied_index(
         parent_index="",
         is_valid=True,
         is_clustered=False,
+        statistics_targets=(),
         is_replica_identity=False,
         columns=tuple([_replace(part, column_id={**ids, **computed}[part.column_id]) for part in index.columns]),
         stored=tuple([ids[column_id] for column_id in index.stored]),

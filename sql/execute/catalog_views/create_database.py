@@ -30,6 +30,7 @@ from dsdb.sql.bind.definitions.showing.table_text import (
     is_later,
     relation_name,
     separate_sequences,
+    target_texts,
 )
 from dsdb.sql.bind.definitions.showing.trigger_text import trigger_texts
 from dsdb.sql.bind.definitions.stored_texts import without_path
@@ -216,7 +217,8 @@ class _Writer:
         # REFRESH fills it after the commit, when its tables can be read as blocks.
         empty = msgspec.structs.replace(view.held, is_populated=not view.held.is_materialized)
         yield _made("view", view, create_view_text(empty, self._catalog))
-        yield from (_made("view", view, text, [view]) for text in index_texts(view.held, self._catalog))
+        indexes = [*index_texts(view.held, self._catalog), *target_texts(view.held, self._catalog)]
+        yield from (_made("view", view, text, [view]) for text in indexes)
         if view.held.is_materialized and view.held.is_populated:
             self._validations.append(_made("validation", view, f"REFRESH {view.written()}", [view]))
 
@@ -234,6 +236,7 @@ class _Writer:
                 needs = [each, self._order.graph.by_id[parent_id]] if parent_id else [each]
                 yield _made("constraint", each, text, needs)
                 checks += [_made("validation", each, validation, needs)] if validation is not None else []
+            yield from (_made("constraint", each, text, [each]) for text in target_texts(later, catalog))
         yield from (_made("constraint", each, text, [each]) for each in self._objects for text in each.later_statements())
         for each, table, _ in forms:
             yield from (_made("constraint", each, text, [each]) for text in attach_texts(table, catalog))

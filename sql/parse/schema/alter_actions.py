@@ -153,6 +153,13 @@ class SetParameters(msgspec.Struct, frozen=True, kw_only=True):
     column: str | None = None
 
 
+class SetIndexStatistics(msgspec.Struct, frozen=True, kw_only=True):
+    """ALTER COLUMN number SET STATISTICS target, of an index."""
+
+    number: int
+    target: int
+
+
 class SetStatistics(msgspec.Struct, frozen=True, kw_only=True):
     """ALTER COLUMN column SET STATISTICS target."""
 
@@ -212,6 +219,7 @@ AlterAction: TypeAlias = (
     | AlterConstraint
     | SetRowSecurity
     | SetFiring
+    | SetIndexStatistics
     | SetLogged
     | SetReplicaIdentity
     | StorageAction

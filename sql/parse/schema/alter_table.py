@@ -30,6 +30,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetDefault,
     SetFiring,
     SetIdentity,
+    SetIndexStatistics,
     SetLogged,
     SetNotNull,
     SetOwner,
@@ -147,6 +148,11 @@ def _action(parser: Parser, kind: str) -> AlterAction:
     if kind in ("TABLE", "MATERIALIZED VIEW") and parser.take("ALTER"):
         parser.take("COLUMN")
         return _alter_column(parser, parser.word())
+    if kind == "INDEX" and parser.take("ALTER"):
+        parser.take("COLUMN")
+        number = take_signed(parser)
+        parser.expect("SET", "STATISTICS")
+        return SetIndexStatistics(number=number, target=take_signed(parser))
     if (storage := _parameters(parser, None) if kind == "VIEW" else _storage(parser)) is not None:
         return storage
     raise _unknown_action(parser, kind)

@@ -74,7 +74,7 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
         parameters = [*table.parameters, *([] if is_first else ttl_parameters(table, catalog))]
         key = "" if table.partition_key is None else f" PARTITION BY {partition_key_text(table, display_for_dumps(catalog, table))}"
         first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){key}{with_clause(parameters)}"
-    texts = [first, *index_texts(table, catalog), *storage_texts(table, catalog)]
+    texts = [first, *index_texts(table, catalog), *target_texts(table, catalog), *storage_texts(table, catalog)]
     if not is_first:
         separate = separate_sequences(table, catalog)
         texts = [*[create_sequence_text(each, catalog) for each, _ in separate], *texts, *[owned_by for _, owned_by in separate]]
@@ -99,6 +99,16 @@ def is_later(constraint: Constraint) -> bool:
 def index_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     """Return the CREATE INDEX statements of a table."""
     return [create_index_text(table, index, catalog) for index in shown_indexes(table) if not index.is_constraint]
+
+
+def target_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
+    """Return the ALTER statements for the statistics targets of a table's indexes, also of those that constraints make."""
+    texts: list[str] = []
+    for index in shown_indexes(table):
+        actions = [f"ALTER {at} SET STATISTICS {target}" for at, target in enumerate(index.statistics_targets, start=1) if target >= 0]
+        if actions:
+            texts.append(f"ALTER INDEX {relation_name(msgspec.structs.replace(table, name=index.name), catalog)} {', '.join(actions)}")
+    return texts
 
 
 def storage_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:

@@ -166,9 +166,11 @@ def attribute_rows(shown: Shown) -> Rows:
     for found in shown.indexes():
         types = {column.column_id: (column.name, column.type) for column in found.table.columns}
         types |= {part.column_id: (part.word, part.type) for part in found.index.expressions}
+        targets = dict(enumerate(found.index.statistics_targets, start=1))
         for number, column_id in enumerate([*(part.column_id for part in found.index.columns), *found.index.stored], start=1):
             name, type_ = types[column_id]
-            yield _type_columns(type_) | {"attrelid": found.oid, "attname": name, "attnum": number}
+            own = {"attrelid": found.oid, "attname": name, "attnum": number, "attstattarget": targets.get(number, -1)}
+            yield _type_columns(type_) | own
 
 
 def _attribute(column: ColumnDescriptor) -> Fields:

@@ -71,6 +71,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetDefault,
     SetFiring,
     SetIdentity,
+    SetIndexStatistics,
     SetLogged,
     SetNotNull,
     SetOwner,
@@ -273,5 +274,7 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             set_replica_identity(action, alteration)
         case KeepAsItIs():
             pass
+        case SetIndexStatistics():
+            raise AssertionError("only ALTER INDEX has this action")
         case _:
             assert_never(action)

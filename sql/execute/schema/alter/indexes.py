@@ -27,12 +27,12 @@ from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.schema.alter.dependents import drop_key_users
 from dsdb.sql.execute.schema.alter.renames import constraint_names, with_renamed_index
-from dsdb.sql.execute.schema.alter.storage import with_index_parameters
+from dsdb.sql.execute.schema.alter.storage import with_index_parameters, with_index_statistics
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
 from dsdb.sql.execute.schema.table_changes.rewrite import BlockNeededError
 from dsdb.sql.execute.schema.table_changes.table_change import TableChange, TableChangePlan
 from dsdb.sql.parse.dialect.cursor import TableName
-from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetParameters
+from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
 
@@ -121,7 +121,7 @@ def plan_alter_index(statement: AlterStatement, binder: StatementBinder) -> Tabl
                 return (Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),)
             raise UndefinedTableError(f'relation "{statement.name[-1]}" does not exist')
         table, index = found
-        new = table
+        new, notices = table, list[Notice]()
         for action in statement.actions:
             match action:
                 case Rename(kind="relation"):
@@ -133,11 +133,13 @@ def plan_alter_index(statement: AlterStatement, binder: StatementBinder) -> Tabl
                     follow_constraint(table, index.name, action.new_name, editor)
                 case SetParameters(column=None):
                     new = with_index_parameters(new, index.index_id, action)
+                case SetIndexStatistics():
+                    new = with_index_statistics(new, index.index_id, action, notices)
                 case KeepAsItIs():
                     pass
                 case _:
                     raise WrongObjectTypeError(f'this action cannot be performed on index "{index.name}"')
-        return TableChange(table, new)
+        return TableChange(table, new, tuple(notices))
 
     return TableChangePlan(f"ALTER {statement.kind}", edit, binder)
 

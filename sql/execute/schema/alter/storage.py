@@ -16,12 +16,21 @@ from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidParameterError,
     InvalidTableDefinitionError,
+    UndefinedColumnError,
     UndefinedObjectError,
     WrongObjectTypeError,
 )
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.schema.alter_actions import ClusterOn, SetColumnStorage, SetLogged, SetParameters, SetReplicaIdentity, SetStatistics
+from dsdb.sql.parse.schema.alter_actions import (
+    ClusterOn,
+    SetColumnStorage,
+    SetIndexStatistics,
+    SetLogged,
+    SetParameters,
+    SetReplicaIdentity,
+    SetStatistics,
+)
 from dsdb.sql.types.type_ids import entry_of
 
 STATISTICS_TARGET_MAX = 10_000
@@ -71,15 +80,37 @@ def _with_indexes(table: TableDescriptor, changed: Callable[[IndexDescriptor], I
     return _replace(table, primary=changed(table.primary), indexes=tuple(map(changed, table.indexes)))
 
 
+def _checked_target(target: int, notices: list[Notice]) -> int:
+    if target < -1:
+        raise InvalidParameterError(f"statistics target {target} is too low")
+    if target > STATISTICS_TARGET_MAX:
+        notices.append(Notice(f"lowering statistics target to {STATISTICS_TARGET_MAX}", InvalidParameterError.sqlstate, "WARNING"))
+    return min(target, STATISTICS_TARGET_MAX)
+
+
 def set_statistics(action: SetStatistics, alteration: Alteration) -> None:
     """Set the statistics target of a column."""
-    if action.target < -1:
-        raise InvalidParameterError(f"statistics target {action.target} is too low")
-    if action.target > STATISTICS_TARGET_MAX:
-        alteration.notices.append(
-            Notice(f"lowering statistics target to {STATISTICS_TARGET_MAX}", InvalidParameterError.sqlstate, "WARNING")
-        )
-    alteration.replace_column(alteration.column(action.column), statistics_target=min(action.target, STATISTICS_TARGET_MAX))
+    target = _checked_target(action.target, alteration.notices)
+    alteration.replace_column(alteration.column(action.column), statistics_target=target)
+
+
+def with_index_statistics(table: TableDescriptor, index_id: int, action: SetIndexStatistics, notices: list[Notice]) -> TableDescriptor:
+    """Return a table after ALTER INDEX … SET STATISTICS, which only an expression takes."""
+    index, at = next(each for each in (table.primary, *table.indexes) if each.index_id == index_id), action.number - 1
+    if at < 0:
+        raise InvalidParameterError("column number must be in range from 1 to 32767")
+    if at >= len(index.columns) + len(index.stored):
+        raise UndefinedColumnError(f'column number {action.number} of relation "{index.name}" does not exist')
+    column_id = [*(part.column_id for part in index.columns), *index.stored][at]
+    if all(part.column_id != column_id for part in index.expressions):
+        column = f'{"non-expression" if at < len(index.columns) else "included"} column "{table.column_by_id(column_id).name}"'
+        raise FeatureNotSupportedError(f'cannot alter statistics on {column} of index "{index.name}"')
+    if table.partition_key is not None:
+        raise FeatureNotSupportedError("cannot alter statistics on a partitioned index", hint="Alter the indexes of the partitions.")
+    targets = list(index.statistics_targets or [-1] * len(index.columns))
+    targets[at] = _checked_target(action.target, notices)
+    changed = _replace(index, statistics_targets=tuple(targets) if max(targets) >= 0 else ())
+    return _with_indexes(table, lambda each: changed if each is index else each)
 
 
 def set_column_storage(action: SetColumnStorage, alteration: Alteration) -> None:
