@@ -14,7 +14,7 @@ from dsdb.cli.migrate.definitions import READ_ONLY
 from dsdb.cli.migrate.migration import database_settings
 from dsdb.cli.migrate.progress import progress
 from dsdb.cli.migrate.relations import PARTITIONED_TABLE, TABLE, qualified, relations_of
-from dsdb.cli.migrate.servers import OWN_NAME, Server, ServerError
+from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
 from dsdb.sql.text.names import quoted_name
 
 _FUNCTION = f"{OWN_NAME}.check_write()"
@@ -36,8 +36,11 @@ class Fence:
         """Tables that were in use when `prepare` tried to give them their trigger."""
 
     def prepare(self) -> None:
-        """Create the triggers, which let writes pass for now."""
+        """Create the triggers, which let writes pass for now.  Raises MigrationError."""
         server = self._server
+        if pids := [pid for pid, may_end in self._sessions().items() if not may_end]:
+            hint = "End it, or connect as a superuser."
+            raise MigrationError(f"session {pids[0]} of {server} belongs to a superuser, and the switch could not end it", hint=hint)
         server.rows(f"CREATE SCHEMA IF NOT EXISTS {OWN_NAME}")
         self._define(_PASS)
         guarded = self._guarded()
@@ -121,14 +124,19 @@ class Fence:
 
     def _end_sessions(self, deadline: float | None) -> None:
         """End the sessions of applications.  With a deadline, wait until they are gone."""
-        # A user who may not see the type of a session sees NULL.  Background workers have no user.
-        sessions = f"""FROM pg_stat_activity WHERE datname = current_database() AND application_name !~ '^{OWN_NAME}'
-            AND coalesce(backend_type = 'client backend', usename IS NOT NULL)"""
-        left = self._server.column(f"SELECT pid {sessions}")
-        if left:
-            self._server.rows("SELECT pg_terminate_backend(pid) FROM unnest(%s::int[]) AS pid", [left])
-        while left and deadline is not None:
+        sessions = self._sessions()
+        if allowed := [pid for pid, may_end in sessions.items() if may_end]:
+            self._server.rows("SELECT pg_terminate_backend(pid) FROM unnest(%s::int[]) AS pid", [allowed])
+        while deadline is not None and sessions.keys() & self._sessions().keys():
             if time.monotonic() > deadline:
                 raise TimeoutError
             time.sleep(_POLL_S)
-            left = self._server.column(f"SELECT pid {sessions} AND pid = ANY (%s::int[])", [left])
+
+    def _sessions(self) -> dict[int, bool]:
+        """Return the sessions of applications, and for each whether this user may end it."""
+        # A user who may not see the type of a session sees NULL.  Background workers have no user.
+        found = self._server.rows(f"""
+            SELECT pid, current_setting('is_superuser') = 'on' OR usename NOT IN (SELECT rolname FROM pg_roles WHERE rolsuper)
+            FROM pg_stat_activity WHERE datname = current_database() AND application_name !~ '^{OWN_NAME}'
+            AND coalesce(backend_type = 'client backend', usename IS NOT NULL)""")
+        return dict(found)

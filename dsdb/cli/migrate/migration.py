@@ -66,7 +66,7 @@ class Migration:
         """Connect to the source.  The target database gets the source's name unless it has one.  Raises MigrationError."""
         self.source, self.target = source, target
         if "dsdb" in source.value("SELECT version()"):
-            raise MigrationError(f"SOURCE is a database of dsdb: {source}", hint="Name PostgreSQL first, also for --switch-back.")
+            raise MigrationError("SOURCE is a database of dsdb", hint="Name PostgreSQL first, also for --switch-back.")
         self.database = target.parameters.setdefault("dbname", source.parameters["dbname"])
         """The name of the target database."""
         self.cluster = target.another("defaultdb")
@@ -81,7 +81,7 @@ class Migration:
     def read_state(self) -> None:
         """Read the state from the target.  Raises MigrationError."""
         if "dsdb" not in self.cluster.value("SELECT version()"):
-            raise MigrationError(f"TARGET is not a cluster of dsdb: {self.target}")
+            raise MigrationError("TARGET is not a cluster of dsdb")
         if "password" in self.cluster.parameters:
             self.target.parameters["password"] = self.cluster.parameters["password"]
         stored = database_settings(self.cluster, self.database).get(_STATE_SETTING)

@@ -21,7 +21,7 @@ PATIENCE_S = 60.0
 FAILURE_PATIENCE_S = 12.0
 """The same for a conflict.  dsdb shows one until its next attempt, also if the cause is gone."""
 _POLL_S_MIN, _POLL_S_MAX = 0.02, 0.5
-_OBJECT_IN_USE = "55006"
+_OBJECT_IN_USE, _INSUFFICIENT_PRIVILEGE = "55006", "42501"
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,6 +126,8 @@ class Stream:
         except ServerError as error:
             option = "--target-from-source" if self._publisher.is_dsdb else "--source-from-target"
             hint = f"If {self._subscriber.name} must reach {self._publisher.name} otherwise than this command does, add {option} URL."
+            if error.sqlstate == _INSUFFICIENT_PRIVILEGE and self._publisher.is_dsdb:
+                hint = "Connect to PostgreSQL as a superuser, or add --no-way-back."
             raise MigrationError(self._publisher.hidden(str(error)), hint=f"{error.hint} {hint}".strip()) from None
 
     def _drop_slot(self) -> None:

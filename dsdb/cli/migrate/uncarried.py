@@ -60,15 +60,12 @@ class Uncarried:
         self._copy_unlogged_tables()
 
     def _move_sequences(self) -> None:
-        names = [one.name for one in self._relations if one.kind == SEQUENCE]
-        for at in range(0, len(names), _SEQUENCES_AT_ONCE):
-            reads = [f"SELECT {quoted_text(name)}, last_value, is_called FROM {name}" for name in names[at : at + _SEQUENCES_AT_ONCE]]
-            found = {name: (value, is_called) for name, value, is_called in self._leader.rows(" UNION ALL ".join(reads))}
-            changed = [(name, *position) for name, position in found.items() if self._positions.get(name) != position]
-            if changed:
-                calls = [f"setval({quoted_text(name)}, {value}, {is_called})" for name, value, is_called in changed]
-                self._follower.rows(f"SELECT {', '.join(calls)}")
-            self._positions |= found
+        found = _sequence_positions(self._leader, [one.name for one in self._relations if one.kind == SEQUENCE])
+        changed = [(name, *position) for name, position in found.items() if self._positions.get(name) != position]
+        for at in range(0, len(changed), _SEQUENCES_AT_ONCE):
+            portion = changed[at : at + _SEQUENCES_AT_ONCE]
+            self._follower.rows("SELECT " + ", ".join(f"setval({quoted_text(name)}, {value}, {called})" for name, value, called in portion))
+        self._positions = found
 
     def _refresh_views(self, schema: Sequence[str]) -> None:
         """Refresh the materialized views in the order of the dump, in which each comes after those that it reads."""
@@ -122,6 +119,17 @@ class Uncarried:
                 with follower.errors(), follower.connection().cursor().copy(f"COPY {table} ({columns}) FROM STDIN".encode()) as writing:
                     for piece in leader.copied(f"COPY {table} ({columns}) TO STDOUT"):
                         writing.write(piece)
+
+
+def _sequence_positions(server: Server, names: Sequence[str]) -> dict[str, tuple[int, bool]]:
+    """Return `last_value` and `is_called` of sequences.  `pg_sequences` is quick, but lacks the positions that are not called."""
+    listed = server.rows("SELECT schemaname, sequencename, last_value FROM pg_sequences WHERE last_value IS NOT NULL")
+    called = {qualified(schema, name): (value, True) for schema, name, value in listed}
+    found, others = {name: called[name] for name in names if name in called}, [name for name in names if name not in called]
+    for at in range(0, len(others), _SEQUENCES_AT_ONCE):
+        reads = [f"SELECT {quoted_text(name)}, last_value, is_called FROM {name}" for name in others[at : at + _SEQUENCES_AT_ONCE]]
+        found |= {name: (value, is_called) for name, value, is_called in server.rows(" UNION ALL ".join(reads))}
+    return found
 
 
 def _large_objects(server: Server) -> dict[int, _LargeObject]:
