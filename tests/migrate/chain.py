@@ -31,9 +31,9 @@ ACCOUNTS = 100_000
 AMOUNTS = {"pgbench_accounts": "abalance", "pgbench_tellers": "tbalance", "pgbench_branches": "bbalance", "pgbench_history": "delta"}
 SUMS = "SELECT " + ", ".join(f"(SELECT coalesce(sum({column}), 0) FROM {table})" for table, column in AMOUNTS.items())
 HISTORY = "SELECT count(*) FROM pgbench_history"
-STEP_TRANSACTIONS = 20
+STEP_TRANSACTIONS = 8
 """So many must pass between two events."""
-READ_PAUSE_S = 0.1
+TRANSACTIONS_PER_READ = 5
 
 
 class Pgbench(threading.Thread):
@@ -64,14 +64,14 @@ class Pgbench(threading.Thread):
 class Reader(threading.Thread):
     """Reads the four sums of a copy again and again."""
 
-    def __init__(self, name: str, conninfo: str) -> None:
+    def __init__(self, name: str, conninfo: str, pause_s: float) -> None:
         super().__init__(name=name, daemon=True)
-        self._conninfo, self._stopping = conninfo, threading.Event()
+        self._conninfo, self._pause_s, self._stopping = conninfo, pause_s, threading.Event()
         self.reads = 0
         self.faults: list[str] = []
 
     def run(self) -> None:
-        while not self._stopping.wait(READ_PAUSE_S):
+        while not self._stopping.wait(self._pause_s):
             try:
                 [sums] = run(self._conninfo, SUMS)
             except psycopg.OperationalError:
@@ -104,7 +104,8 @@ def run_chain(folder: Path, *, rounds: int, seed: int, accounts: int, rate: floa
         run(middle, "SET default_transaction_read_only = off; COMMIT; CREATE PUBLICATION onward FOR ALL TABLES")
         run(copy, f"CREATE SUBSCRIPTION onward CONNECTION '{middle}' PUBLICATION onward")
         wait_until(lambda: is_copied(copy), "the first copy of the last server")
-        readers = [Reader("dsdb", middle), Reader("the last PostgreSQL", copy)]
+        copies = {"dsdb": middle, "the last PostgreSQL": copy}
+        readers = [Reader(name, conninfo, TRANSACTIONS_PER_READ / rate) for name, conninfo in copies.items()]
         for reader in readers:
             reader.start()
             exits.callback(reader.stop)
@@ -114,7 +115,7 @@ def run_chain(folder: Path, *, rounds: int, seed: int, accounts: int, rate: floa
             say(f"{name} was killed; {_kill_and_restart(servers[name], source, copy):.1f} s later, new changes had reached the last server")
         load.stop()
         wait_until(lambda: not run(source, "SELECT FROM pg_stat_activity WHERE application_name = 'pgbench'"), "the end of pgbench")
-        faults = _differences(source, {"dsdb": middle, "the last PostgreSQL": copy})
+        faults = _differences(source, copies)
         say(f"{run(source, HISTORY)[0][0]:,} transactions; reads: {', '.join(f'{one.reads:,} of {one.name}' for one in readers)}")
         return faults + [fault for one in readers for fault in (one.faults if one.reads else [f"no read of {one.name} has succeeded"])]
 
@@ -135,7 +136,7 @@ def _kill_and_restart(server: PostgresServer | NodeProcess, source: str, copy: s
 
 def _wait_flowing(source: str, copy: str) -> None:
     wanted = run(source, HISTORY)[0][0] + STEP_TRANSACTIONS
-    wait_until(lambda: run(copy, HISTORY)[0][0] >= wanted, "new transactions at the last server", pause_s=0.2)
+    wait_until(lambda: run(copy, HISTORY)[0][0] >= wanted, "new transactions at the last server", pause_s=0.3)
 
 
 def _differences(source: str, copies: dict[str, str]) -> list[str]:

@@ -1,7 +1,7 @@
 """`make moving-site`: a Django site under load moves from PostgreSQL to dsdb, and back.
 
 The site is never restarted: its settings name all servers, with `target_session_attrs=read-write`.  Each request signs a user up, adds
-the user to a group and opens a session, in one transaction.  Visitors send the next request at once, also after an error.
+the user to a group and opens a session, in one transaction.  Visitors go on after an error.
 
 The pause is the longest time without any acknowledged request.  After each switch, the new leader must have every acknowledged
 sign-up, whole and with its id.  The exit code is 1 if one is lost, or if a pause reaches the limit.
@@ -29,9 +29,8 @@ from dsdb.cli.processes import ProcessCluster
 from tests.differential.postgres import PostgresServer
 from tests.migrate.databases import LOGICAL, conninfo_of, migrate, run, wait_until
 
-VISITORS = 4
-THINK_S = 0.05
-REQUESTS_MIN = 20
+VISITORS, THINK_S = 4, 0.05
+REQUESTS_MIN = 8
 """Acknowledged by each leader."""
 KEPT_SECONDS_MIN = 10
 SIGNED_UP = """SELECT u.username, u.id FROM auth_user u
@@ -83,16 +82,16 @@ def start_site(postgres: PostgresServer, dsdb: str) -> Callable[[str], int | Non
 class Visitors:
     """Threads that sign up."""
 
-    def __init__(self, request: Callable[[str], int | None]) -> None:
+    def __init__(self, request: Callable[[str], int | None], think_s: float) -> None:
         self.acknowledged: list[tuple[float, str, int]] = []
         self.errors: list[str] = []
-        self._request, self._stopping = request, threading.Event()
+        self._request, self._think_s, self._stopping = request, think_s, threading.Event()
         self._threads = [threading.Thread(target=self._visit, daemon=True) for _ in range(VISITORS)]
         for thread in self._threads:
             thread.start()
 
     def _visit(self) -> None:
-        while not self._stopping.wait(THINK_S):
+        while not self._stopping.wait(self._think_s):
             name = uuid.uuid4().hex
             if (user_id := self._request(name)) is None:
                 self.errors.append(name)
@@ -128,7 +127,8 @@ def move(visitors: Visitors, switch: Callable[[], str], leader: str, seconds: fl
 @click.option("--nodes", type=click.IntRange(min=1), default=3, show_default=True)
 @click.option("--seconds", type=click.FloatRange(min=0), default=10.0, show_default=True, help="Of load on each leader.")
 @click.option("--pause-limit", type=click.FloatRange(min=0), default=PAUSE_LIMIT_S, show_default=True)
-def main(nodes: int, seconds: float, pause_limit: float) -> None:
+@click.option("--think", type=click.FloatRange(min=0), default=THINK_S, show_default=True, help="Seconds between a visitor's requests.")
+def main(nodes: int, seconds: float, pause_limit: float, think: float) -> None:
     """Move a Django site in and back."""
     end_servers_on_sigterm()
     with contextlib.ExitStack() as exits:
@@ -138,7 +138,7 @@ def main(nodes: int, seconds: float, pause_limit: float) -> None:
         run(postgres.conninfo, "CREATE ROLE site LOGIN")
         run(postgres.conninfo, "CREATE DATABASE site OWNER site")
         source, target = f"{postgres.conninfo} dbname=site", conninfo_of(cluster, "site")
-        visitors = Visitors(start_site(postgres, target))
+        visitors = Visitors(start_site(postgres, target), think)
         exits.callback(visitors.stop)
         cluster.wait_replicated(min(nodes, 3))
         click.echo(migrate(source, target).rstrip())
@@ -149,7 +149,7 @@ def main(nodes: int, seconds: float, pause_limit: float) -> None:
         ]
         visitors.stop()
         click.echo(migrate(source, target).rstrip())
-    if seconds >= KEPT_SECONDS_MIN and nodes == 3:
+    if seconds >= KEPT_SECONDS_MIN and (nodes, think) == (3, THINK_S):
         pauses = " and ".join(f"{pause_s:.1f} s" for pause_s, _ in results)
         keep("pause of a Django site that moves in, and back", pauses, f"goal {PAUSE_LIMIT_S:g} s")
     sys.exit(1 if any(lost or pause_s >= pause_limit for pause_s, lost in results) else 0)

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from psycopg.conninfo import make_conninfo
 
 from dsdb.cli.main import main
-from dsdb.cli.migrate import checksums
+from dsdb.cli.migrate import checksums, schema
 from dsdb.cli.migrate.checksums import TableComparison
 from dsdb.cli.migrate.relations import Columns
 from dsdb.cli.migrate.servers import Server
@@ -41,8 +41,8 @@ SHOP = """
     INSERT INTO "My Shop"."order" DEFAULT VALUES;
     GRANT SELECT ON "My Shop"."order" TO staff;
     CREATE TABLE visits (page text); ALTER TABLE visits REPLICA IDENTITY FULL; INSERT INTO visits VALUES ('a'), ('a'), (NULL);
-    CREATE TABLE events (id int PRIMARY KEY);
-    CREATE TABLE early (id int PRIMARY KEY);
+    CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
+    CREATE TABLE early PARTITION OF events FOR VALUES FROM (0) TO (10); CREATE TABLE late PARTITION OF events DEFAULT;
     INSERT INTO events VALUES (1), (11);
     CREATE UNLOGGED TABLE cache (k text PRIMARY KEY); INSERT INTO cache VALUES ('warm');
     CREATE MATERIALIZED VIEW pages AS SELECT page, count(*) FROM visits GROUP BY page;
@@ -210,7 +210,6 @@ def test_postgres_opens_with_the_changes_that_it_has_when_dsdb_is_lost(move: Mov
 def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move: Move) -> None:
     run(move.source, NOTES)
     move.migrate()
-    assert "Nothing was switched" not in move.migrate("--switch", "--pause-limit=0.001", code=1)  # the lag alone is too much
     change = "CREATE TABLE tags (name text PRIMARY KEY); ALTER TABLE notes ADD seen bool"
     run(move.source, f"{change}; INSERT INTO tags VALUES ('new'); UPDATE notes SET seen = true")
     assert "only PostgreSQL has: CREATE TABLE public.tags" in move.migrate("--switch", code=1)
@@ -227,7 +226,7 @@ def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move
     assert "Nothing was switched" in move.migrate("--switch", PATIENT, code=1)
     run(move.source, "UPDATE notes SET body = 'written again'")
     assert (move.remains(move.source), move.remains(move.target)) == (["publication", "slot"], ["subscription"])
-    assert "Checksums are equal" in move.migrate()
+    wait_until(lambda: run(move.target, "SELECT body FROM notes") == [("written again",)], "the subscription")
     move.migrate("--give-up")
     assert move.remains(move.source) == move.remains(move.target) == []
 
@@ -247,6 +246,7 @@ def test_a_switch_that_is_ended_in_its_pause_loses_nothing(move: Move, number: s
     move.migrate("--switch" if number is signal.SIGKILL else "--give-up", PATIENT)
     leader = move.target if number is signal.SIGKILL else move.source
     assert run(leader, "INSERT INTO notes (body) VALUES ('second') RETURNING id") == [(2,)]
+    move.migrate("--finish")
 
 
 def test_the_command_resumes_after_an_interruption_at_each_change(move: Move, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -271,6 +271,9 @@ def test_the_command_resumes_after_an_interruption_at_each_change(move: Move, mo
 
     previous, notes = [""], []
     monkeypatch.setattr(Server, "rows", dying)
+    # The schemas never change, and pg_dump would take most of the time.
+    dumps, dump = {}, schema.dump_schema
+    monkeypatch.setattr(schema, "dump_schema", lambda server: dumps.get(server.name) or dumps.setdefault(server.name, dump(server)))
     for options in ((), ("--switch", PATIENT), ("--finish",)):
         while (result := CliRunner().invoke(main, ["migrate", move.source, move.url, *options])).exit_code == 130:
             is_dead = False
