@@ -59,6 +59,7 @@ nav:
       - Vectors: vectors.md
       - Range types: ranges.md
       - Exclusion constraints: exclusion.md
+      - Partitions: partitions.md
       - Extensions: extensions.md
       - System tables: system-tables.md
       - Absent from dsdb: absent.md

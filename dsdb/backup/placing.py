@@ -21,7 +21,7 @@ import trio
 
 from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
 from dsdb.backup.existing_members import check_domain, check_routine
-from dsdb.backup.new_ids import ROLE_FIELDS, NewIds, ids_in
+from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, NewIds, ids_in
 from dsdb.sql.bind.definitions.inherited_parts import released
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.catalog import Catalog
@@ -43,6 +43,7 @@ from dsdb.sql.catalog.stored.texts import with_new_labels
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateTableError,
+    FeatureNotSupportedError,
     InsufficientPrivilegeError,
     InvalidParameterError,
     InvalidSchemaNameError,
@@ -253,10 +254,16 @@ class Placing:
         return new
 
     def _with_labels(self, part: _PartT) -> _PartT:
-        """Give the labels in a table's expressions the numbers that they have in the target's types.  Raises InvalidTextError."""
+        """Give the labels in a table's expressions the numbers that they have in the target's types.  Raises SqlErrors."""
         old = {labels.type_id: labels for labels in self._definitions.database.types}
         if not isinstance(part, TableDescriptor | Member):
             return part
+        # Bounds have the numbers of labels, and the rows of ranges depend on their order.
+        types = tuple(part.partition_types()) if isinstance(part, TableDescriptor) and part.partition_key is not None else ()
+        for labels in [old[number] for number in ids_in(types, OBJECT_FIELDS) if number in old]:
+            if self._types[labels.type_id].values != labels.values:
+                message = f'cannot restore table "{part.name}": it is partitioned by type {labels}, which has other labels here'
+                raise FeatureNotSupportedError(message, hint="Restore it into another database, and copy its rows.")
         return with_new_labels(part, lambda type_id, number: self._types[type_id].number(old[type_id].label(number)))
 
     def _replaced(self, value: msgspec.Struct) -> msgspec.Struct | None:

@@ -27,11 +27,11 @@ def test_internal_errors_are_listed(tmp_path: Path) -> None:
     assert regress.internal_errors(tmp_path, ["with"]) == ["with.sql:7: HANG no answer in 30 s"]
 
 
-def test_statements_on_partitions_are_not_counted_until_these_are_dropped(tmp_path: Path) -> None:
+def test_statements_on_heirs_are_not_counted_until_these_are_dropped(tmp_path: Path) -> None:
     script = [
-        ("create table t (a int) partition by range (a)", "refused", True),
+        ("create table t (a int) inherits (u)", "refused", True),
         ("insert into t values (1)", "follow", True),
-        ("select rank() over (partition by 1)", "same", True),
+        ("select 1", "same", True),
         ("drop table t", "follow", True),
         ("create table t (a int)", "rows", True),
         ("select 1 / 0", "same", False),

@@ -22,7 +22,8 @@ CATALOGUE = {
     "pg_attribute": f"""
         SELECT nspname, relname, attname, rank() OVER (PARTITION BY c.oid ORDER BY attnum) AS place, format_type(atttypid, atttypmod),
                attnotnull, atthasdef, attidentity, attgenerated, attlen, col_description(c.oid, attnum)
-        FROM {_RELATIONS} JOIN pg_attribute ON attrelid = c.oid WHERE attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'v', 'm')""",
+        FROM {_RELATIONS} JOIN pg_attribute ON attrelid = c.oid
+        WHERE attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'p', 'v', 'm')""",
     "pg_constraint": f"""
         SELECT nspname, relname, conname, contype, condeferrable, condeferred, convalidated, confupdtype, confdeltype,
                cardinality(conkey) AS columns, CASE WHEN contype <> 'c' THEN pg_get_constraintdef(k.oid) END AS definition,
@@ -32,6 +33,9 @@ CATALOGUE = {
         SELECT nspname, relname, indrelid::regclass::text, indnatts, indnkeyatts, indisunique, indisprimary, indisvalid, indoption::text,
                indisexclusion, CASE WHEN indexprs IS NULL AND indpred IS NULL THEN pg_get_indexdef(indexrelid) END AS definition
         FROM {_RELATIONS} JOIN pg_index ON indexrelid = c.oid""",
+    "pg_inherits": f"""
+        SELECT nspname, relname, inhparent::regclass::text, pg_get_expr(relpartbound, c.oid)
+        FROM {_RELATIONS} JOIN pg_inherits ON inhrelid = c.oid""",
     "pg_enum": """
         SELECT nspname, typname, pg_get_userbyid(typowner), enumlabel, rank() OVER (PARTITION BY t.oid ORDER BY enumsortorder) AS place
         FROM pg_enum JOIN pg_type t ON t.oid = enumtypid JOIN pg_namespace n ON n.oid = typnamespace""",
@@ -80,11 +84,11 @@ CATALOGUE = {
         FROM information_schema.table_privileges WHERE table_schema {_OWN}""",
 }
 """Queries whose answers equal PostgreSQL's.  Expressions are left out: dsdb prints them with other casts and parentheses."""
-_OF_COPIES = ("pg_attribute", "pg_constraint", "pg_enum", "pg_largeobject", "pg_proc", "pg_default_acl", "table_privileges")
+_OF_COPIES = ("pg_attribute", "pg_constraint", "pg_enum", "pg_inherits", "pg_largeobject", "pg_proc", "pg_default_acl", "table_privileges")
 """Those that copies are compared by, besides the statements that create the database."""
 
 
-def read_rows(schema: Schema, client: Client, kinds: str = "rvm") -> Contents:
+def read_rows(schema: Schema, client: Client, kinds: str = "rpvm") -> Contents:
     """Read all relations of some kinds.  One that cannot be read has its SQLSTATE as its only row."""
     contents: Contents = {}
     for relation in schema.of_kind(kinds):

@@ -29,6 +29,7 @@ SELECT json_build_object(
     SELECT json_build_object(
       'oid', c.oid::int8, 'file', relfilenode::int8, 'schema', s.name, 'name', relname, 'kind', relkind,
       'is_visible', pg_table_is_visible(c.oid),
+      'is_partition', relispartition,
       'is_counter', relkind = 'S' AND relname ~ '_seq[0-9]*$',
       'constraints', ARRAY(SELECT conname FROM pg_constraint WHERE conrelid = c.oid ORDER BY 1),
       'triggers', ARRAY(SELECT tgname FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal ORDER BY 1),
@@ -43,7 +44,7 @@ SELECT json_build_object(
           'is_key', EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND attnum = ANY (indkey)),
           'is_unique', EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique AND indnkeyatts = 1 AND indkey[0] = attnum),
           'labels', ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = atttypid ORDER BY enumsortorder))
-        FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'v', 'm') ORDER BY attnum))
+        FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'p', 'v', 'm') ORDER BY attnum))
     FROM pg_class c JOIN spaces s ON s.oid = relnamespace WHERE c.oid >= 16384 ORDER BY c.oid))
 """
 _RESERVED = {"select", "order", "user"}
@@ -117,8 +118,9 @@ class Relation(Named, frozen=True):
     file: int
     """Changes whenever PostgreSQL writes the table again."""
     kind: str
-    """As in pg_class: r table, v view, m materialized view, i index, S sequence, c composite type."""
+    """As in pg_class: r table, p partitioned table, v view, m materialized view, i index, S sequence, c composite type."""
     is_counter: bool
+    is_partition: bool
     columns: tuple[Column, ...]
     constraints: tuple[str, ...]
     triggers: tuple[str, ...]

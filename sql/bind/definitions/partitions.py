@@ -35,7 +35,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.schema.partitions import BoundClause, PartitionBy
 from dsdb.sql.parse.trees import copy_of, find, find_all
 from dsdb.sql.table.partitions.hashing import hash_of_type
-from dsdb.sql.table.partitions.levels import NONE, Level, bound_of, level_of
+from dsdb.sql.table.partitions.levels import NONE, Level, bound_of, levels_in_two
 from dsdb.sql.table.partitions.tree import operands_of
 from dsdb.sql.table.table_rows import out_of_range
 from dsdb.sql.types.sql_type import SqlType
@@ -135,20 +135,28 @@ def check_partitioned(table: TableDescriptor) -> None:
 # ---- Bounds ----
 
 
-def read_bound(clause: BoundClause, name: str, parent: TableDescriptor, binder: StatementBinder, values: Sequence[Datum]) -> PartitionBound:
-    """Evaluate the bound of a new partition, and check that it fits among the others.  values: the statement's.  Raises SqlErrors."""
+def check_strategy(clause: BoundClause, parent: TableDescriptor) -> None:
+    """Check that a bound has the form for a table's key.  Raises InvalidTableDefinitionError."""
     assert parent.partition_key is not None, parent.name
     strategy, position = parent.partition_key.strategy.name.lower(), clause.position
     if not clause.strategy and strategy == "hash":
         raise InvalidTableDefinitionError("a hash-partitioned table may not have a default partition")
     if clause.strategy not in ("", strategy):
         raise InvalidTableDefinitionError(f"invalid bound specification for a {strategy} partition", position=position)
-    level, encoded = level_of(parent, binder.catalog.partitions(parent.table_id)), partial(_encoded, parent, binder, values)
+
+
+def read_bound(clause: BoundClause, name: str, parent: TableDescriptor, binder: StatementBinder, values: Sequence[Datum]) -> PartitionBound:
+    """Evaluate the bound of a new partition, and check that it fits among the others.  values: the statement's.  Raises SqlErrors."""
+    check_strategy(clause, parent)
+    strategy, position = clause.strategy, clause.position
+    siblings = binder.catalog.partitions(parent.table_id)
+    levels, encoded = levels_in_two(parent, siblings), partial(_encoded, parent, binder, values)
     if not clause.strategy:
-        if level.default != NONE:
+        for level in [each for each in levels if each.default != NONE]:
             message = f'partition "{name}" conflicts with existing default partition "{level.partitions[level.default].name}"'
             raise InvalidObjectDefinitionError(message, position=position)
         return PartitionBound(is_default=True)
+    level = levels[0]
     if strategy == "list":
         bound = PartitionBound(values=tuple(dict.fromkeys([encoded(node, 0) for node in clause.values])))
     elif strategy == "range":
@@ -157,11 +165,9 @@ def read_bound(clause: BoundClause, name: str, parent: TableDescriptor, binder: 
             detail = "The lower bound is greater than or equal to the upper bound."
             raise InvalidObjectDefinitionError(f'empty range bound specified for partition "{name}"', detail=detail, position=position)
     else:
-        bound = _hash_bound(clause, level)
-    if (other := level.overlapping(bound)) != NONE:
-        raise InvalidObjectDefinitionError(
-            f'partition "{name}" would overlap partition "{level.partitions[other].name}"', position=position
-        )
+        bound = _hash_bound(clause, siblings)
+    for other in [each.partitions[number] for each in levels if (number := each.overlapping(bound)) != NONE]:
+        raise InvalidObjectDefinitionError(f'partition "{name}" would overlap partition "{other.name}"', position=position)
     return bound
 
 
@@ -195,12 +201,12 @@ def _end(nodes: Sequence[exp.Expr], word: str, level: Level, encoded: Callable[[
     return tuple(found)
 
 
-def _hash_bound(clause: BoundClause, level: Level) -> PartitionBound:
+def _hash_bound(clause: BoundClause, siblings: Sequence[TableDescriptor]) -> PartitionBound:
     if clause.modulus <= 0:
         raise InvalidTableDefinitionError("modulus for hash partition must be an integer value greater than zero")
     if clause.remainder >= clause.modulus:
         raise InvalidTableDefinitionError("remainder for hash partition must be less than modulus")
-    for other in level.partitions:
+    for other in siblings:
         smaller, larger = sorted((clause.modulus, bound_of(other).modulus))
         if larger % smaller:
             detail = f'Modulus {clause.modulus} does not fit {bound_of(other).modulus}, the modulus of partition "{other.name}".'

@@ -15,8 +15,8 @@ from typing import ClassVar, NamedTuple
 
 from dsdb.sql.catalog.code.member import Member
 
-_OPTIONAL_FROM = 16_384
-"""PostgreSQL's least oid of an object that is not built in."""
+_OPTIONAL_FROM = (1 << 28) - 1_024
+"""The least oid of an extension that is not built in.  No table reaches it: clients join pg_description by the oid alone."""
 
 
 class Extension(NamedTuple):

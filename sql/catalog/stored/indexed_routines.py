@@ -48,8 +48,13 @@ def indexed_routine_ids(index: IndexDescriptor) -> set[int]:
 
 
 def has_indexed_routines(table: TableDescriptor) -> bool:
-    """Tell whether an index of a table calls a user's function."""
-    return any(indexed_routine_ids(index) for index in table.indexes if index.expressions or index.predicate)
+    """Tell whether an index or the partition key of a table calls a user's function."""
+    return any(indexed_routine_ids(index) for index in table.indexes if index.expressions or index.predicate) or bool(_key_ids(table))
+
+
+def _key_ids(table: TableDescriptor) -> set[int]:
+    parts = () if table.partition_key is None else table.partition_key.expressions
+    return {found for part in parts for found in routine_ids_in(part.text)}
 
 
 def has_indexed_ids(table: TableDescriptor) -> bool:
@@ -59,7 +64,7 @@ def has_indexed_ids(table: TableDescriptor) -> bool:
 
 def routines_of_indexes(table: TableDescriptor, catalog: CatalogSnapshot) -> list[int]:
     """Return the ids of all functions that may run when the entries of a table's indexes are computed."""
-    return list(reached({number for index in table.indexes for number in indexed_routine_ids(index)}, catalog))
+    return list(reached(_key_ids(table).union(*map(indexed_routine_ids, table.indexes)), catalog))
 
 
 def reached(ids: Iterable[int], catalog: CatalogSnapshot) -> dict[int, object]:
@@ -97,19 +102,18 @@ def changed_code(changes: Changes) -> set[int]:
 
 
 def check_indexed_routines(before: CatalogSnapshot, after: CatalogSnapshot, database_ids: Iterable[int]) -> None:
-    """Check that a change of routines leaves the entries of all indexes right.  Raises DependentObjectsError."""
+    """Check that a change of routines leaves all index entries, and the partitions of rows, right.  Raises DependentObjectsError."""
     for table in [table for number in sorted(database_ids) for table in after.tables(number) if has_indexed_routines(table)]:
-        earlier = before.table_by_id(table.table_id)
-        for index in table.indexes:
-            ids = indexed_routine_ids(index)
-            if earlier is None or earlier.index(index.index_id) is None or not ids:
-                continue
+        if (earlier := before.table_by_id(table.table_id)) is None:
+            continue
+        users = [("index", index.name, indexed_routine_ids(index)) for index in table.indexes if earlier.index(index.index_id) is not None]
+        for noun, user, ids in (*users, ("partitioned table", table.name, _key_ids(table))):
             old, new = reached(ids, before), reached(ids, after)
             for number in sorted(number for number in {*old, *new} if old.get(number) != new.get(number))[:1]:
                 code = before.member(number) or after.member(number)
                 assert code is not None, "one of them has reached it"
                 name = code.signature if isinstance(code, RoutineDescriptor) else code.name
                 raise DependentObjectsError(
-                    f'cannot change {code.noun} {name} because index "{index.name}" depends on its results',
-                    hint=f"Drop the index, change the {code.noun}, and create the index again.",
+                    f'cannot change {code.noun} {name} because {noun} "{user}" depends on its results',
+                    hint=f"Drop the {noun}, change the {code.noun}, and create the {noun} again.",
                 )

@@ -39,6 +39,8 @@ NONE = -1
 """The number of no partition."""
 COMBINATIONS_MAX = 4_096
 """Combinations of the values of several columns that pruning tries."""
+NEWEST_MAX = 32
+"""See `levels_in_two`."""
 _PREFIX = b"\x01"
 """Begins all keys, so that MAXVALUE has a key after them."""
 
@@ -247,6 +249,20 @@ def level_of(table: TableDescriptor, partitions: Sequence[TableDescriptor]) -> L
     """Compile the bounds of some direct partitions of a table."""
     assert table.partition_key is not None, table.name
     return _LEVELS[table.partition_key.strategy](table, partitions)
+
+
+_older: list[tuple[Sequence[TableDescriptor], Level]] = []
+
+
+def levels_in_two(table: TableDescriptor, partitions: Sequence[TableDescriptor]) -> tuple[Level, Level]:
+    """Compile the older and the newest partitions apart.  The first is kept, so a series of new partitions seldom compiles it."""
+    count = len(partitions) - len(partitions) % NEWEST_MAX
+    older = partitions[:count]
+    kept = next((level for known, level in _older if known == older and level.types == table.partition_types()), None) if older else None
+    if kept is None:
+        kept = level_of(table, older)
+        _older[:] = [(older, kept)]
+    return kept, level_of(table, partitions[count:])
 
 
 def bound_of(partition: TableDescriptor) -> PartitionBound:

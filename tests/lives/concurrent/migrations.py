@@ -105,6 +105,24 @@ def truncate_and_refill(draft: Draft) -> list[str]:
     return [*keep, "TRUNCATE items", f"INSERT INTO items ({_ALL}) SELECT * FROM kept", "DROP TABLE kept", "ALTER TABLE items DROP spare"]
 
 
+@kind(is_single=False, is_exclusive=True)
+def attach_and_detach(draft: Draft) -> list[str]:
+    """Make `items` a partition for a while, and write its rows again through the parent."""
+    attach = "ALTER TABLE whole ATTACH PARTITION items FOR VALUES FROM (MINVALUE) TO (MAXVALUE)"
+    rewrite = f"WITH gone AS (DELETE FROM whole RETURNING {_ALL}) INSERT INTO kept SELECT * FROM gone"
+    draft.validates.append(CHECK)
+    return [
+        "LOCK TABLE items",
+        "CREATE TABLE whole (LIKE items) PARTITION BY RANGE (id)",
+        f"CREATE TABLE kept AS SELECT {_ALL} FROM whole",
+        attach,
+        rewrite,
+        f"INSERT INTO whole ({_ALL}) SELECT * FROM kept",
+        "ALTER TABLE whole DETACH PARTITION items",
+        "DROP TABLE whole, kept",
+    ]
+
+
 @kind(3, is_single=False, is_exclusive=True)
 def move_column(draft: Draft) -> list[str]:
     """Copy `n` into a new column, which then takes its name.  The indexes that use `n` go with the old one."""

@@ -17,7 +17,7 @@ INTEGER_INDEXES = """SELECT format('%I.%I', nspname, relname) FROM pg_index JOIN
 
 
 def stored_table(draw: Draw) -> Relation:
-    return draw.pick(table for table in draw.schema.of_kind("r") if table.schema != "pg_temp")
+    return draw.pick(table for table in draw.schema.of_kind("r") if table.schema != "pg_temp" and not table.is_partition)
 
 
 def find_table(life: Life, name: str) -> Relation | None:

@@ -26,7 +26,7 @@ from dsdb.sql.bind.definitions.inherited_parts import (
     with_index,
     with_referrers,
 )
-from dsdb.sql.bind.definitions.partitions import check_parent, check_partitioned, read_bound
+from dsdb.sql.bind.definitions.partitions import check_parent, check_partitioned, check_strategy, read_bound
 from dsdb.sql.bind.scalars.collations import CollationMismatchError
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys, bind_bounds
 from dsdb.sql.bind.writes.target_table import Target
@@ -188,6 +188,7 @@ class AlterPartitionsPlan:
     ) -> None:
         first = execution.catalog
         binder.access.check_owner(table)
+        check_strategy(clause, parent)
         _check_attachable(parent, table, first)
         place = PartitionOf(parent_id=parent.table_id, bound=read_bound(clause, table.name, parent, binder, execution.parameters))
         _check_constraints(parent, table)

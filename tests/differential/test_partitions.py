@@ -1,0 +1,98 @@
+"""Partitioned tables answer as PostgreSQL's do, look the same to its tools, and survive copies, backups and dumps."""
+
+import contextlib
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+import dsdb
+from dsdb.cli.dump import dump, load
+from dsdb.testing.server import Server
+from tests.differential.pg_dump import entries, installed_tools, new_database
+from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
+from tests.differential.test_locales import answer
+
+pytestmark = pytest.mark.long
+
+STATEMENTS = [line for line in Path(__file__).with_name("partitions.sql").read_text().splitlines() if line and not line.startswith("--")]
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[Server]:
+    with Server() as found:
+        yield found
+
+
+def psql(target: str, *options: str, text: str = "") -> str:
+    command = [str(find_programs() / "psql"), "-X", "-v", "ON_ERROR_STOP=1", *options, target]
+    done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def dumped(target: str) -> object:
+    # These lines have random keys.
+    return entries(re.sub(r"\\(un)?restrict .*", "", installed_tools()[0].dump(target, "--no-owner", "--schema-only")))
+
+
+def test_the_script_and_its_dump_equal_those_of_postgresql(server: Server) -> None:
+    with contextlib.ExitStack() as exits:
+        try:
+            postgres = exits.enter_context(run_postgres())
+        except NoPostgresError as error:
+            pytest.skip(str(error))
+        targets = [new_database(each, "parted", "") for each in (postgres, server.url)]
+        connections = [exits.enter_context(psycopg.connect(target, autocommit=True)) for target in targets]
+        answers = [(code, *[answer(each, code) for each in connections]) for code in STATEMENTS]
+        assert [each for each in answers if each[1] != each[2]] == []
+        theirs, ours = [psql(target, "-c", r"\d+ m", "-c", r"\d+ m_2", "-c", r"\d+ m_rest", "-c", r"\dP", "-A") for target in targets]
+        assert ours == theirs.replace("postgres", "root")
+        loaded = new_database(server.url, "from_postgres", "")
+        psql(loaded, text=installed_tools()[0].dump(targets[0], "--no-owner"))
+        assert dumped(targets[1]) == dumped(targets[0]) == dumped(loaded)
+
+
+def test_copies_have_the_rows_in_the_same_partitions(server: Server, tmp_path: Path) -> None:
+    made = """
+        CREATE TYPE kind AS ENUM ('b'); CREATE TABLE t (id int, k kind, v text, PRIMARY KEY (id, k)) PARTITION BY LIST (k);
+        CREATE TABLE b PARTITION OF t FOR VALUES IN ('b') PARTITION BY HASH (id); CREATE INDEX ON t (lower(v));
+        CREATE TABLE b0 PARTITION OF b FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+        CREATE TABLE b1 (v text, k kind NOT NULL, id int NOT NULL);
+        ALTER TABLE b ATTACH PARTITION b1 FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+        CREATE TABLE rest PARTITION OF t DEFAULT; CREATE TABLE child (id int, k kind, FOREIGN KEY (id, k) REFERENCES t ON DELETE CASCADE)"""
+    query = """
+        INSERT INTO t VALUES (-1, 'b', 'New'); DELETE FROM t WHERE id = 2;
+        SELECT tableoid::regclass, count(*), count(*) FILTER (WHERE lower(v) = 'new'), (SELECT count(*) FROM child) FROM t
+        GROUP BY 1 ORDER BY tableoid::regclass::text"""
+    with psycopg.connect(new_database(server.url, "first", ""), autocommit=True) as connection:
+        connection.execute(made)
+        connection.execute("ALTER TYPE kind ADD VALUE 'a' BEFORE 'b'")
+        with connection.cursor().copy("COPY t FROM STDIN") as rows:
+            rows.write("".join(f"{number}\t{'abb'[number % 3]}\tv\n" for number in range(30_000)))
+        connection.execute("INSERT INTO child VALUES (2, 'b'), (3, 'a')")
+        connection.execute(f"BACKUP DATABASE first INTO '{tmp_path}/backup'")
+        connection.execute(f"RESTORE DATABASE first FROM '{tmp_path}/backup' INTO restored")
+        with psycopg.connect(new_database(server.url, "relabelled", ""), autocommit=True) as other:
+            other.execute("CREATE TYPE kind AS ENUM ('a', 'b')")
+        with pytest.raises(psycopg.errors.FeatureNotSupported, match="other labels"):
+            connection.execute(f"RESTORE TABLE first.public.t FROM '{tmp_path}/backup' INTO relabelled")
+        new_database(server.url, "tables", "")
+        connection.execute(f"RESTORE TABLE first.public.t, first.public.child FROM '{tmp_path}/backup' INTO tables")
+    new_database(server.url, "cloned", "TEMPLATE first")
+    new_database(server.url, "loaded", "")
+    own_url, warnings = server.url.replace("postgresql:", "dsdb:").rpartition("/")[0], list[str]()
+    with dsdb.connect(f"{own_url}/first", autocommit=True) as own:
+        list(dump(own, str(tmp_path / "dump"), "parquet"))
+    with dsdb.connect(f"{own_url}/loaded", autocommit=True) as own:
+        list(load(own, str(tmp_path / "dump"), warn=warnings.append))
+    found = []
+    for name in ("first", "restored", "tables", "cloned", "loaded"):
+        with psycopg.connect(make_conninfo(server.url, dbname=name), autocommit=True) as connection:
+            found.append(answer(connection, query))
+    assert isinstance(found[0], list)
+    assert found == [found[0]] * 5
