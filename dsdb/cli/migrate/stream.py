@@ -191,6 +191,8 @@ class Stream:
                     count(r.srrelid) FILTER (WHERE r.srsubstate IN ('s', 'r')), count(r.srrelid)
                 FROM pg_subscription s LEFT JOIN pg_stat_subscription w ON w.subid = s.oid AND w.relid IS NULL
                 LEFT JOIN pg_subscription_rel r ON r.srsubid = s.oid WHERE s.subname = '{self._name}' GROUP BY 1, 3""")
+        if not found and self._is_subscribed():
+            return Status(problem="the cluster cannot read its state")  # in an outage, system.subscriptions has no rows
         if not found:
             raise MigrationError(f"{subscriber} has no subscription {self._name}", hint="Run dsdb migrate without options.")
         state, error, applied, rows, copied_tables, tables = found[0]
