@@ -38,6 +38,8 @@ class CatalogEditor:
         self.restarted: dict[SequenceDescriptor, int] = {}
         self.fences: dict[int, Fence | None] = {}
         self.watches: dict[int, TableWatch | None] = {}
+        self.following: set[int] = set()
+        """Ids of the partitions that follow a change of their parent."""
         self.excused: set[tuple[str, int]] = set()
         """Changes, by kind and id, that a user may make without owning the object."""
         self.rows: dict[bytes, bytes | None] = {}

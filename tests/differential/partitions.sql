@@ -316,3 +316,11 @@ SELECT hashed('numeric', $$(g - 20) * 10.0 ^ (g % 13 - 6)$$)
 SELECT hashed('float8', $$(g - 20) / 7.0$$)
 SELECT hashed('float4', $$(g - 20) / 7.0$$)
 SELECT hashed('text', 'g::text', 'k, g, (g * 2)')
+CREATE TABLE again (a int UNIQUE, b text, c int) PARTITION BY LIST (a); CREATE TABLE again_1 PARTITION OF again DEFAULT; INSERT INTO again VALUES (1, 'b', 3)
+ALTER TABLE again DROP b, ADD b int DEFAULT 5; SELECT *, (SELECT again_1::text FROM again_1) FROM again
+ALTER TABLE again DROP b, ADD b int DEFAULT 6
+ALTER TABLE again_1 DROP b, ADD b int
+CREATE FUNCTION passing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END'; CREATE TRIGGER g AFTER INSERT ON again FOR EACH ROW EXECUTE FUNCTION passing()
+CREATE OR REPLACE TRIGGER g AFTER UPDATE ON again_1 FOR EACH ROW EXECUTE FUNCTION passing()
+CREATE OR REPLACE TRIGGER g AFTER UPDATE ON again FOR EACH ROW EXECUTE FUNCTION passing(); SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = 'again_1'::regclass
+SELECT * FROM again_1

@@ -57,6 +57,18 @@ def test_the_script_and_its_dump_equal_those_of_postgresql(server: Server) -> No
         assert dumped(targets[1]) == dumped(targets[0]) == dumped(loaded)
 
 
+def test_a_read_of_the_past_does_not_miss_a_detached_partition(server: Server) -> None:
+    with psycopg.connect(new_database(server.url, "past", ""), autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (k int) PARTITION BY LIST (k); CREATE TABLE one PARTITION OF t FOR VALUES IN (1)")
+        connection.execute("INSERT INTO t VALUES (1)")
+        [[moment]] = connection.execute("SELECT system_timestamp()")
+        query = f"SELECT k FROM t AS OF SYSTEM TIME {moment}"
+        connection.execute("CREATE TABLE two PARTITION OF t FOR VALUES IN (2)")
+        assert answer(connection, query) == [[b"1"]]
+        connection.execute("ALTER TABLE t DETACH PARTITION one")
+        assert answer(connection, query) == b"55000"
+
+
 def test_copies_have_the_rows_in_the_same_partitions(server: Server, tmp_path: Path) -> None:
     made = """
         CREATE TYPE kind AS ENUM ('b'); CREATE TABLE t (id int, k kind, v text, PRIMARY KEY (id, k)) PARTITION BY LIST (k);

@@ -46,7 +46,8 @@ def check_partition_change(old: TableDescriptor, new: TableDescriptor, editor: C
     parent = known and editor.current(known)
     if parent is None:
         return
-    _check_columns(old, new, parent)
+    if new.table_id not in editor.following:
+        _check_columns(old, new, parent)
     indexes = {index.name for index in parent.indexes} - {index.parent_index for index in (new.primary, *new.indexes)}
     keys = {key.name for key in parent.foreign_keys} - {key.parent_key for key in new.foreign_keys}
     checks = {check.name for check in parent.checks} - {check.name for check in new.checks}

@@ -10,6 +10,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import constraint_names
+from dsdb.sql.bind.definitions.inherited_parts import row_triggers
 from dsdb.sql.bind.definitions.triggers import read_trigger
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.triggers import TRIGGERS_MAX, Firing
@@ -47,6 +48,8 @@ def plan_create_trigger(statement: CreateTriggerStatement, binder: StatementBind
         if old is not None and (old.is_constraint or not statement.or_replace):
             what = "is a constraint trigger" if statement.or_replace else "already exists"
             raise DuplicateObjectError(f'trigger "{new.name}" for relation "{table.name}" {what}')
+        if old is not None and any(new.name in row_triggers(parent) for parent in editor.catalog.ancestors(table.table_id)[:1]):
+            raise DuplicateObjectError(f'trigger "{new.name}" for relation "{table.name}" is an internal or a child trigger')
         if new.is_constraint and new.name in constraint_names(table):
             raise DuplicateObjectError(f'constraint "{new.name}" for relation "{table.name}" already exists')
         if old is None and len(table.triggers) == TRIGGERS_MAX:

@@ -189,6 +189,7 @@ def _for_partitions(actions: Sequence[AlterAction], parent: TableDescriptor) -> 
 
 
 async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actions: Sequence[AlterAction], alteration: Alteration) -> None:
+    alteration.editor.following.add(alteration.table.table_id)
     known = {column.column_id for column in (before or parent).columns}
     added = [column for column in parent.columns if column.column_id not in known]
     if any(column.identity is not None and not column.identity.is_default for column in added):
