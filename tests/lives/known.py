@@ -58,6 +58,7 @@ KNOWN = (
         "PostgreSQL keeps an implicit cast of the old type, as in `a::numeric * 0.5`, which then parses the new texts.",
     ),
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
+    Known("ALTER TABLE", _BAD_STATEMENT, "42P16 cannot .* inherited|42809 cannot add column to a partition", _TWO_ERRORS),
     Known("INSERT", "22001", "42501 permission denied for schema", _TWO_ERRORS),
     Known(
         _UPDATES, "ok", "23505|23P01",
