@@ -24,7 +24,7 @@ import trio
 
 from dsdb.protocol.postgres.replication_commands import StartReplication
 from dsdb.publishing.relations import Relation, ValueForms
-from dsdb.publishing.rewrites import add_all_rows, add_differences, is_rewritten
+from dsdb.publishing.rewrites import add_all_rows, add_differences, is_rewritten, is_silent_fill
 from dsdb.publishing.sorted_changes import Kind, SortedChanges, change_of
 from dsdb.publishing.sources import Source, sources_of
 from dsdb.publishing.transactions import Messages, Tables, TransactionEncoder
@@ -205,11 +205,13 @@ class CommitStream:
         return _Version(catalog, database.name, names, sources_of(publications, catalog, self._database_id))
 
     async def _read_new_indexes(self, changes: SortedChanges, old: _Version, new: _Version, ts: Timestamp) -> tuple[Tables, set[int]]:
-        """Read the tables that a transaction has created, emptied or written anew.  Also return their ids."""
+        """Read the tables that a transaction has created, emptied or written anew.  Also return the ids of those to read no further."""
         begin, moved, former, truncated, restarts = self._services.begin, set[int](), dict[int, Relation](), list[int](), False
         for table_id, source in new.sources.items():
             table, was = source.table, old.catalog.table_by_id(table_id)
             if was is not None and was.primary.index_id == table.primary.index_id:
+                if is_silent_fill(was, source):
+                    moved.add(table_id)
                 continue
             moved.add(table_id)
             if was is None or not is_rewritten(was, table):

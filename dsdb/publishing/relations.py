@@ -106,8 +106,7 @@ class Relation:
         self._encoders = list(zip(self.positions, map(forms.encoder, self._types)))
         self._kind = b"b" if forms.is_binary else b"t"
         identity = {column.name for column in identity_columns(shown)}
-        self.is_whole = shown.replica_identity == FULL_IDENTITY or not identity or not identity <= set(source.columns)
-        """Whether all old values identify a row."""
+        self.is_whole = source.is_whole
         self.key_positions = self.positions if self.is_whole else sorted([places[name] for name in identity])
         self._key, self._visible = picker(self.key_positions), picker(list(places.values()))
         self._is_being_filled = any(column.hidden and column.is_filling for column in table.columns)

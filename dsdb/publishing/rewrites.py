@@ -18,6 +18,7 @@ import trio
 from dsdb.protocol.postgres.values import encoder
 from dsdb.publishing.relations import Relation
 from dsdb.publishing.sorted_changes import Kind, SortedChanges, change_of
+from dsdb.publishing.sources import Source
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.errors import ObjectNotInStateError
@@ -37,6 +38,16 @@ _OLD, _NEW = 0, 1
 def is_rewritten(old: TableDescriptor, new: TableDescriptor) -> bool:
     """Tell a rewrite from TRUNCATE, if the primary indexes differ: only a rewrite forgets the layouts of the old rows."""
     return all(layout.layout_id != old.layout_id for layout in known_layouts(new))
+
+
+def is_silent_fill(old: TableDescriptor, new: Source) -> bool:
+    """Tell whether a commit has only filled columns of a small table in place, and must send nothing, like a job on a large one.
+
+    Its old rows have NULL in these columns, so they cannot identify the subscriber's.  And the subscriber converts values by itself.
+    """
+    ids, names = {column.column_id for column in old.columns}, {column.name for column in old.columns}
+    filled = {column.name for column in new.table.columns if column.was_filled and column.column_id not in ids}
+    return bool(filled) and (new.is_whole or bool(filled & names))
 
 
 async def add_all_rows(changes: SortedChanges, table: TableDescriptor, ts: Timestamp, begin: TransactionStart) -> None:

@@ -7,7 +7,7 @@ from dsdb.sql.bind.definitions.publications import row_filter
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.publications import COMMANDS, PublicationDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.published_tables import Published, published_by
+from dsdb.sql.catalog.published_tables import FULL_IDENTITY, Published, identity_columns, published_by
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import FeatureNotSupportedError
 
@@ -25,6 +25,12 @@ class Source(NamedTuple):
     """For each published command, stored texts of which a row must satisfy one; none if all rows are published."""
     is_local_only: bool
     """Whether transactions that a subscription has applied are left out."""
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether all old values identify a row."""
+        identity = {column.name for column in identity_columns(self.shown)}
+        return self.shown.replica_identity == FULL_IDENTITY or not identity or not identity <= set(self.columns)
 
 
 def sources_of(publications: Sequence[PublicationDescriptor], catalog: Catalog, database_id: int) -> dict[int, Source]:

@@ -129,6 +129,22 @@ async def test_a_column_that_a_job_fills_changes_no_row(scene: Scene) -> None:
 
 
 @on_a_node
+async def test_a_small_table_that_is_filled_in_place_sends_no_wrong_old_rows(scene: Scene) -> None:
+    await scene.follow(
+        """CREATE TABLE t (id INT PRIMARY KEY, n TEXT); CREATE TABLE keyless (n TEXT); ALTER TABLE keyless REPLICA IDENTITY FULL;
+        CREATE PUBLICATION p FOR ALL TABLES"""
+    )
+    await scene.sent("INSERT INTO t VALUES (1, '1'); INSERT INTO keyless VALUES ('1'), (NULL)")
+    changes = ("ALTER TABLE {} ALTER n TYPE INT USING n::INT", "ALTER TABLE {} ADD m INT GENERATED ALWAYS AS (n + 1) STORED")
+    assert await scene.sent(changes[0].format("t"), *[change.format("keyless") for change in changes]) == []
+    assert await scene.sent("ALTER TABLE keyless ADD k SERIAL", "ALTER TABLE t ADD k SERIAL") == [
+        ["relation t d *id n k", "update t 1,1,1"]
+    ]
+    await scene.sent("BEGIN; ALTER TABLE t ALTER n TYPE TEXT; INSERT INTO t VALUES (2, '2'); COMMIT")
+    assert scene.consumer.copy_of("t") == ["1 1 1", "2 2 2"]
+
+
+@on_a_node
 async def test_partitions_are_sent_as_themselves_or_as_their_root(scene: Scene) -> None:
     await scene.follow(
         """CREATE TABLE t (id INT PRIMARY KEY, n INT) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
