@@ -148,6 +148,25 @@ def test_the_check_names_missing_rights_and_programs(move: Move, tmp_path: Path,
     assert "is too old" in move.migrate("--check", code=1)
 
 
+def test_wrong_addresses_are_explained(move: Move) -> None:
+    postgres, move.source = move.source, move.url
+    assert "Name PostgreSQL first" in move.migrate(code=2)
+    move.source = move.url = postgres
+    assert "TARGET must name a node of dsdb" in move.migrate(code=2)
+
+
+def test_a_trigger_that_would_fire_on_both_servers_is_refused(move: Move) -> None:
+    trigger = "CREATE TRIGGER twice BEFORE UPDATE ON notes FOR EACH ROW EXECUTE FUNCTION public.same()"
+    run(move.source, f"{NOTES}; CREATE FUNCTION same() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END'; {trigger}")
+    run(move.source, "ALTER TABLE notes ENABLE ALWAYS TRIGGER twice")
+    assert "ALTER TABLE public.notes ENABLE TRIGGER twice" in move.migrate(code=1)
+    run(move.source, "ALTER TABLE notes ENABLE TRIGGER twice")
+    move.migrate()
+    run(move.source, "ALTER TABLE notes ENABLE REPLICA TRIGGER twice")
+    assert "fires for replicated rows" in move.migrate("--switch", "--accept-schema", code=1)
+    move.migrate("--give-up")
+
+
 def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
     source, target = move.source, move.target
     run(source, f"{SHOP}; {NOTES}; ALTER DATABASE {move.name} SET app.colour = 'red'")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import click
 
-from dsdb.cli.migrate.check import Finding, check, of_identities
+from dsdb.cli.migrate.check import Finding, check, of_tables
 from dsdb.cli.migrate.checksums import TableComparison
 from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.loading import load
@@ -66,8 +66,7 @@ def copy_and_compare(migration: Migration, *, accepts_schema: bool) -> None:
     compare_schemas(migration, accept=accepts_schema)
     tables = [one for one in migration.shared_relations() if one.is_replicated]
     names = {table.name for table in tables}
-    identities = of_identities(migration.source, [one for one in relations_of(migration.source) if one.name in names])
-    _report([finding for finding in identities if finding.is_blocking])
+    _report([finding for finding in _of_shared_tables(migration) if finding.is_blocking])
     stream.start(tables)
     stream.wait_copied(tables)
     migration.close()  # the source may have restarted meanwhile
@@ -78,6 +77,11 @@ def copy_and_compare(migration: Migration, *, accepts_schema: bool) -> None:
         click.echo(f"NOTE: {left_out} does not move, because {follower.name} has no such table.")
     _compare(migration, stream, tables)
     click.echo("Next: --finish, or --switch-back." if leader.is_dsdb else "Next: --switch, or --give-up.")
+
+
+def _of_shared_tables(migration: Migration) -> list[Finding]:
+    names = {one.name for one in relations_of(migration.target)}
+    return of_tables(migration.source, [one for one in relations_of(migration.source) if one.name in names])
 
 
 def _compare(migration: Migration, stream: Stream, tables: Sequence[Relation]) -> None:
@@ -123,6 +127,8 @@ def switch(migration: Migration, *, to_dsdb: bool, has_way_back: bool, pause_lim
         if not migration.state.is_followed:
             hint = "The switch was made with --no-way-back. Copy the database with pg_dump instead."
             raise MigrationError(f"{migration.follower.name} has not followed since the switch", hint=hint)
+        if to_dsdb:
+            _report([finding for finding in _of_shared_tables(migration) if finding.is_blocking or has_way_back])
         paused_s = Switch(migration, has_way_back=has_way_back, pause_limit_s=pause_limit_s, accepts_schema=accepts_schema).run()
         click.echo(f"Writes paused for {paused_s:.2f} s.")
     follows = "follows" if migration.state.is_followed else "does not follow"

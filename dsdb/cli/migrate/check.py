@@ -50,7 +50,7 @@ def check(migration: Migration, schema: Sequence[str]) -> list[Finding]:
     findings = [
         *_of_server(source, migration.state.name),
         *_of_rights(source, relations),
-        *of_identities(source, relations),
+        *of_tables(source, relations),
         *_of_uncarried(source, relations),
         *_of_roles(migration),
     ]
@@ -123,7 +123,22 @@ def _of_rights(source: Server, relations: Sequence[Relation]) -> Iterator[Findin
     yield Finding(f"the way back needs a superuser, and {user} is none", f"Switch with --no-way-back. {superuser}", is_blocking=False)
 
 
-def of_identities(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
+def of_tables(source: Server, relations: Sequence[Relation]) -> list[Finding]:
+    """Return what keeps a follower from getting the same rows.  A change of the schema may add that at any time."""
+    return [*_of_identities(source, relations), *_of_triggers(source, relations)]
+
+
+def _of_triggers(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
+    names = {table.oid: table.name for table in relations if table.is_replicated}
+    for oid, trigger in source.rows("SELECT tgrelid, quote_ident(tgname) FROM pg_trigger WHERE tgenabled IN ('A', 'R') ORDER BY 1, 2"):
+        if oid in names:
+            yield Finding(
+                f"the trigger {trigger} of {names[oid]} fires for replicated rows, so the follower would repeat its writes",
+                f"Until the migration is finished, make it an ordinary one: ALTER TABLE {names[oid]} ENABLE TRIGGER {trigger}.",
+            )
+
+
+def _of_identities(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
     """Yield the tables whose UPDATEs and DELETEs PostgreSQL would refuse as soon as they are published."""
     keyless = dict(
         source.rows("""
@@ -141,7 +156,9 @@ def of_identities(source: Server, relations: Sequence[Relation]) -> Iterator[Fin
             )
         elif table.oid in with_json:
             problem = f"on the way back, PostgreSQL cannot find the changed rows of {table.name}, because it cannot compare json"
-            yield Finding(problem, "Identify its rows by a primary key, or use jsonb.", is_blocking=False)
+            yield Finding(
+                problem, "Its first UPDATE or DELETE would stop the way back. Give it a primary key, or use jsonb.", is_blocking=False
+            )
 
 
 def _of_uncarried(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:

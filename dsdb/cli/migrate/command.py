@@ -81,6 +81,8 @@ def migrate_command(
         raise click.UsageError(f"{' and '.join('--' + name.replace('_', '-') for name in chosen)} cannot be combined")
     if force and not flags["give_up"]:
         raise click.UsageError("--force belongs to --give-up")
+    if source.startswith("dsdb://"):
+        raise click.UsageError("SOURCE is a URL of dsdb. Name PostgreSQL first, also for --switch-back")
     if any(_WITH_PASSWORD.search(url or "") for url in (source, target, source_from_target, target_from_source)):
         click.echo("WARNING: other users of this machine can see a password in an argument. Put it into ~/.pgpass.", err=True)
     with _reported_errors(), contextlib.ExitStack() as exits:

@@ -80,7 +80,13 @@ class Migration:
 
     def read_state(self) -> None:
         """Read the state from the target.  Raises MigrationError."""
-        if "dsdb" not in self.cluster.value("SELECT version()"):
+        try:
+            version = self.cluster.value("SELECT version()")
+        except ServerError as error:
+            if '"defaultdb"' in error.reason:
+                error.hint = "TARGET must name a node of dsdb, not PostgreSQL, and its database defaultdb must exist."
+            raise
+        if "dsdb" not in version:
             raise MigrationError("TARGET is not a cluster of dsdb")
         if "password" in self.cluster.parameters:
             self.target.parameters["password"] = self.cluster.parameters["password"]

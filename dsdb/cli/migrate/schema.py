@@ -8,7 +8,8 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from itertools import groupby
 
 from dsdb.cli.migrate.migration import Migration, digest
 from dsdb.cli.migrate.relations import is_users_schema
@@ -29,6 +30,8 @@ _RESTRICT = re.compile(r"^\\restrict (\w+)$", re.MULTILINE)
 """A command for psql, which the dump ends with `\\unrestrict` and the same key."""
 _OF_MIGRATION = re.compile(rf"(?:SCHEMA|FUNCTION|TRIGGER) {OWN_NAME}\b")
 _OF_SESSION = re.compile(r"SET |SELECT pg_catalog\.set_config")
+_NAMED_NOT_NULL = re.compile(r""" CONSTRAINT (?:(?:"[^"]*")+|[^\s"]+)(?= NOT NULL)|('[^']*'|"[^"]*")""")
+"""The name of a NOT NULL, or else a literal or quoted name."""
 _SHOWN_CHARS_MAX = 160
 _SHOWN_DIFFERENCES_MAX = 10
 
@@ -78,12 +81,7 @@ def compare_schemas(migration: Migration, *, accept: bool = False, is_recorded: 
     accept: take the present differences as intended.  is_recorded: False leaves the state as it is.
     """
     dumps = {server.name: dump_schema(server) for server in (migration.source, migration.target)}
-    here, there = ({one for one in dump if not _OF_SESSION.match(one) and not migration.is_skipped(one)} for dump in dumps.values())
-    differences = {
-        f"{name[0]}{digest(one)}": f"only {name} has: {shown(one)}"
-        for name, own in zip(dumps, (here - there, there - here))
-        for one in sorted(own)
-    }
+    differences = differences_of({name: [one for one in dump if not migration.is_skipped(one)] for name, dump in dumps.items()})
     known = migration.state.known_differences
     is_as_loaded = known is None and schema_digest(dumps[migration.source.name]) == migration.state.loaded_schema
     if not accept and not is_as_loaded:
@@ -91,6 +89,31 @@ def compare_schemas(migration: Migration, *, accept: bool = False, is_recorded: 
     if is_recorded and tuple(differences) != known:
         migration.save(known_differences=tuple(differences))
     return dumps[migration.leader.name]
+
+
+def differences_of(dumps: Mapping[str, Sequence[str]]) -> dict[str, str]:
+    """Describe the statements that only one of two servers has, tables first.  A key is the server's first letter and a digest."""
+    here, there = ({_comparable(one) for one in dump if not _OF_SESSION.match(one)} for dump in dumps.values())
+    found: list[tuple[bool, str, str, str]] = []
+    for name, own, others in zip(dumps, (here - there, there - here), (there - here, here - there)):
+        by_first_line = {other.partition("\n")[0]: other for other in sorted(others)}
+        for one in own:
+            text = shown(_without_common_lines(one, by_first_line.get(one.partition("\n")[0], "")))
+            found.append((not one.startswith("CREATE TABLE"), one, f"{name[0]}{digest(one)}", f"only {name} has: {text}"))
+    return {key: text for _, _, key, text in sorted(found)}
+
+
+def _comparable(statement: str) -> str:
+    """Leave out the names of NOT NULL, which dsdb does not keep.  PostgreSQL 18 dumps them for partitions, and after a RENAME."""
+    is_table = statement.startswith(("CREATE TABLE", "CREATE UNLOGGED TABLE", "CREATE DOMAIN"))
+    return _NAMED_NOT_NULL.sub(lambda found: found[1] or "", statement) if is_table else statement
+
+
+def _without_common_lines(statement: str, other: str) -> str:
+    """Shorten a statement to its first line, and the lines that the other server's lacks."""
+    (first, *rest), common = statement.split("\n"), {line.rstrip(",") for line in other.splitlines()}
+    runs = groupby(rest, lambda line: line.rstrip(",") in common)
+    return "\n".join([first, *("..." if is_common else "\n".join(lines) for is_common, lines in runs)])
 
 
 def _refuse_new(differences: dict[str, str], known: Sequence[str]) -> None:
@@ -103,8 +126,8 @@ def _refuse_new(differences: dict[str, str], known: Sequence[str]) -> None:
         more = [f"and {len(lines) - _SHOWN_DIFFERENCES_MAX} more"] if len(lines) > _SHOWN_DIFFERENCES_MAX else []
         raise MigrationError(
             "\n  ".join(["the schema has changed, and logical replication does not carry that:", *lines[:_SHOWN_DIFFERENCES_MAX], *more]),
-            hint="Make the same change on the other server, after SET default_transaction_read_only = off, and run this again. "
-            "If the difference is intended, add --accept-schema.",
+            hint="Run the same DDL on the other server, as the same role and after SET default_transaction_read_only = off, and run "
+            "this again. If the difference is intended, add --accept-schema.",
         )
 
 

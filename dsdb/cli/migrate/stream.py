@@ -54,7 +54,9 @@ class Stream:
     def __init__(self, name: str, *, publisher: Server, subscriber: Server) -> None:
         self._name, self._publisher, self._subscriber = name, publisher, subscriber
         self._troubled_since: float | None = None
-        """When the present series of problems began."""
+        """When the present series of problems began.  Only progress ends it, because a worker that fails also runs now and then."""
+        self._furthest = (0, 0, 0)
+        """The most progress that a status has shown."""
 
     def start(self, tables: Sequence[Relation]) -> None:
         """Begin with a copy of the tables, or go on.  Tables that are new are added and copied."""
@@ -172,9 +174,12 @@ class Stream:
             status = self._status()
         except ServerError as error:
             status = Status(problem=str(error))
-        now = time.monotonic()
-        self._troubled_since = (self._troubled_since or now) if status.problem else None
-        if now - (self._troubled_since or now) > (FAILURE_PATIENCE_S if status.has_failed else PATIENCE_S):
+        now, reached = time.monotonic(), (status.copied_tables, status.applied, status.copied_rows)
+        if status.problem:
+            self._troubled_since = self._troubled_since or now
+        elif reached > self._furthest:
+            self._troubled_since, self._furthest = None, reached
+        if status.problem and now - (self._troubled_since or now) > (FAILURE_PATIENCE_S if status.has_failed else PATIENCE_S):
             hint = "Remove the cause, and run dsdb migrate without options."
             raise MigrationError(f"the subscription of {self._subscriber.name} does not advance: {status.problem}", hint=hint)
         return status
