@@ -234,8 +234,11 @@ class CommitStream:
         prefix, table_id = b"\xff", 0
         if not spans:
             return
-        async with self._changes(spans, self._resolved, until, with_base=True) as batches:
-            async for found in stored_changes(batches, self._resolved):
+        async with (
+            self._changes(spans, self._resolved, until, with_base=True) as batches,
+            aclosing(stored_changes(batches, self._resolved)) as stored,
+        ):
+            async for found in stored:
                 for key, value, previous, ts in found:
                     if not key.startswith(prefix):
                         _, table_id, _, length = decode_index_prefix(key)

@@ -11,7 +11,7 @@ Invariants:
 Not here: whether that version of the table can read the rows of those moments (`table_history`).
 """
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from enum import StrEnum
 from functools import partial
@@ -123,8 +123,11 @@ class TableChanges:
         """
         if after >= until:
             return
-        async with aclosing(begin().changes(self._span_from(start), after, until, with_base=True)) as pieces:  # type: ignore[type-var]
-            async for found in stored_changes(pieces, after, is_net=is_net):
+        async with (
+            aclosing(begin().changes(self._span_from(start), after, until, with_base=True)) as pieces,  # type: ignore[type-var]
+            aclosing(stored_changes(pieces, after, is_net=is_net)) as changes,
+        ):
+            async for found in changes:
                 yield self._decoded(found)
 
     def _span_from(self, start: bytes) -> Span:
@@ -167,7 +170,7 @@ class TableChanges:
 
 async def stored_changes(
     pieces: AsyncIterator[VersionBatch], after: Timestamp, *, is_net: bool = False
-) -> AsyncIterator[list[StoredChange]]:
+) -> AsyncGenerator[list[StoredChange], None]:
     """Pair each version with the one before it.  pieces: those since `after`, with their bases.  Raises their errors."""
     pending: list[tuple[Timestamp, bytes | None]] = []
     last_key = b""
