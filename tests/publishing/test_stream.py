@@ -360,3 +360,18 @@ async def test_wrong_commands_are_refused(scene: Scene) -> None:
         await scene.sql.rows("IDENTIFY_SYSTEM")
     with pytest.raises(AssertionError, match="42501"):
         await scene.replication(user="plain")
+
+
+@on_a_node
+async def test_only_force_drops_the_database_of_an_active_slot(scene: Scene) -> None:
+    for name in ("idle", "used"):
+        await scene.sql.rows(f"CREATE DATABASE {name}")
+        sender = await scene.replication(database=name)
+        await sender.rows("CREATE PUBLICATION p FOR ALL TABLES")
+        await sender.rows(f"CREATE_REPLICATION_SLOT {name} LOGICAL pgoutput (SNAPSHOT 'nothing')")
+    await Consumer().start(sender, "used")
+    await scene.sql.rows("DROP DATABASE idle")
+    with refused("55006"):
+        await scene.sql.rows("DROP DATABASE used")
+    await scene.sql.rows("DROP DATABASE used WITH (FORCE)")
+    assert await scene.sql.rows("SELECT slot_name FROM pg_replication_slots") == []

@@ -25,6 +25,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.replication_slots import existing_slots
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.containers import PublicSchema, check_schema_name, check_unused, is_schema
 from dsdb.sql.execute.objects.graph import place_of
@@ -116,6 +117,10 @@ def plan_drop_database(statement: DropDatabaseStatement) -> DdlPlan:
                 if each.database_id == database.database_id:
                     message = f'database "{name}" is being used by subscription "{each.name}"'
                     raise ObjectInUseError(message, hint="Run DROP SUBSCRIPTION there first, which also drops its slot.")
+            for slot, pid in (await existing_slots(execution.services.begin()))[0]:
+                if slot.database_id == database.database_id and pid is not None and not statement.is_forced:
+                    message = f'database "{name}" is used by the active replication slot "{slot.name}"'
+                    raise ObjectInUseError(message, hint=f"End its consumer, process {pid}, or use DROP DATABASE ... WITH (FORCE).")
             editor.remove_database(database)
             return ()
 
