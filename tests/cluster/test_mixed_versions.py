@@ -1,7 +1,8 @@
-"""Nodes of the first release and of this version form one cluster until its schema needs this version."""
+"""Nodes of a release and of this version form one cluster until its schema needs this version."""
 
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 import dsdb
 from dsdb.cli.processes import NodeProcess
 
-RELEASE = "25b3505"
+RELEASE, RELEASE_0_3 = "25b3505", "b55d6884"
 ROOT = Path(__file__).parents[2]
 
 
@@ -18,11 +19,16 @@ def released(tmp_path: Path) -> tuple[str, ...]:
     """Unpack the first release.  Return its command."""
     if sys.version_info >= (3, 14):
         pytest.skip("nodes of the first release do not start on Python 3.14")
+    return unpacked(RELEASE, tmp_path)
+
+
+def unpacked(commit: str, tmp_path: Path) -> tuple[str, ...]:
+    """Unpack a release.  Return its command."""
     source = tmp_path / "released"
     source.mkdir()
-    packed = subprocess.run(["git", "-C", str(ROOT), "archive", RELEASE, "dsdb", "sql", "storage"], capture_output=True)
+    packed = subprocess.run(["git", "-C", str(ROOT), "archive", commit, "dsdb", "sql", "storage"], capture_output=True)
     if packed.returncode:
-        pytest.skip(f"this clone lacks commit {RELEASE}")
+        pytest.skip(f"this clone lacks commit {commit}")
     subprocess.run(["tar", "-x", "-C", str(source)], input=packed.stdout, check=True)
     return ("env", "-C", str(source), sys.executable, "-m", "dsdb.cli")
 
@@ -67,3 +73,41 @@ def test_an_older_node_keeps_indexes_away_and_then_indexes_keep_it_away(released
     finally:
         second.kill()
         first.kill()
+
+
+FEATURES_OF_VERSION_4 = (
+    "SELECT pg_create_logical_replication_slot('s', 'pgoutput')",
+    "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)",
+    "CREATE PUBLICATION p FOR ALL TABLES",
+    "CREATE ROLE reader REPLICATION",
+    "CREATE TABLE parts (id INT PRIMARY KEY) PARTITION BY RANGE (id)",
+    "CREATE TABLE bookings (during INT4RANGE, EXCLUDE USING gist (during WITH &&))",
+    "ALTER TABLE t ADD EXCLUDE USING gist (during WITH &&)",
+    "CREATE DATABASE shop LOCALE 'en_US.UTF-8'",
+    "SELECT lo_from_bytea(0, 'x')",
+    "CREATE AGGREGATE total(INT) (SFUNC = plus, STYPE = INT, INITCOND = 0)",
+    "CREATE OPERATOR ### (FUNCTION = plus, LEFTARG = INT, RIGHTARG = INT)",
+)
+
+
+@pytest.mark.long
+def test_the_features_of_version_4_wait_for_the_last_node_of_version_3(tmp_path: Path) -> None:
+    old = NodeProcess(tmp_path / "old", launcher=unpacked(RELEASE_0_3, tmp_path))
+    with ExitStack() as nodes:
+        nodes.callback(old.start().kill)
+        run(old, "CREATE TABLE t (id INT PRIMARY KEY, during INT4RANGE)")
+        run(old, "CREATE FUNCTION plus(INT, INT) RETURNS INT LANGUAGE sql IMMUTABLE AS 'SELECT $1 + $2'")
+        new = NodeProcess(tmp_path / "new", join=[old.address]).start()
+        nodes.callback(new.kill)
+        for text in FEATURES_OF_VERSION_4:
+            with pytest.raises(dsdb.NotSupportedError, match="while nodes run an older version of dsdb") as refused:
+                run(new, text)
+            assert "on node 1" in str(refused.value.detail), text
+        run(old, "INSERT INTO t VALUES (1, '[1,2)')")
+        old.terminate()
+
+        upgraded = NodeProcess(old.store).start()
+        nodes.callback(upgraded.kill)
+        for text in FEATURES_OF_VERSION_4:
+            run(upgraded, text)
+        assert run(new, "SELECT total(id ### 1) FROM t") == [(2,)]
