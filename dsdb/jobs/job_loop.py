@@ -5,7 +5,8 @@
 
 Invariants:
 - Only the node that leads the system range looks for jobs to start.  If that range moves, jobs go on where they are.
-- A job is taken from another node only after this one has seen no sign of life for SILENT_S, by its own clock.
+- A node that stops gives up its jobs.  So does one that is being drained or removed, once another node leads the system range.
+- A job is taken from another node only after this one has seen no sign of life for SILENT_S by its own clock, or if `is_gone` says so.
 - Every write of a row reads it first.  A node that finds another one there, or none, ends its work.
 """
 
@@ -156,8 +157,10 @@ class JobLoop(abc.ABC, Generic[R]):
         self._is_leader = is_leader
         self._tasks = tasks
         self._beats = LastBeats[bytes]()
-        self._running: set[bytes] = set()
-        """Keys of the jobs that run at this node."""
+        self._running: dict[bytes, Claim[R]] = {}
+        """The jobs that run at this node, by key."""
+        self._job_ended = trio.Event()
+        self._is_stopped = False
         self._listing: Listing[R] = Listing()
 
     @property
@@ -173,6 +176,10 @@ class JobLoop(abc.ABC, Generic[R]):
     def is_due(self, row: R) -> bool:
         """Tell whether a job that no node runs is to start."""
 
+    def is_gone(self, node_id: int, silence_s: float) -> bool:
+        """Tell whether to take a job from another node although it has been silent for less than SILENT_S."""
+        return False
+
     @abc.abstractmethod
     async def work(self, claim: Claim[R]) -> None:
         """Do a job that this node has taken.  One that was taken from a lost node need not be due.  Raises PortError, SqlError."""
@@ -187,18 +194,32 @@ class JobLoop(abc.ABC, Generic[R]):
                     await self._tasks.attempt(f"{self._kind}s", "list", self._step, nursery, expected=(PortError, SqlError))
                 else:
                     self._listing = Listing()
+                    if self._services.is_leaving:
+                        self._end_jobs()
+
+    async def stop(self) -> None:
+        """Start no more jobs, and give up the running ones, so that other nodes continue them at once."""
+        self._is_stopped = True
+        self._end_jobs()
+        while self._running:
+            await self._job_ended.wait()
+
+    def _end_jobs(self) -> None:
+        for claim in self._running.values():
+            claim.scope.cancel()
 
     async def _step(self, nursery: trio.Nursery) -> None:
         txn = self._services.begin()
         rows = await self.rows(txn)
         self._listing = Listing(rows, await txn.read_timestamp(), self._clock.wall_ms()) if rows else Listing()
-        found = [row for row in rows if row.key not in self._running]
-        silent = self._beats.silent({row.key: row.beat for row in found if row.node_id}, self._clock.now())
+        found = [row for row in rows if row.key not in self._running and not self._is_stopped]
+        now = self._clock.now()
+        silent = self._beats.silent({row.key: row.beat for row in found if row.node_id}, now)
         for row in found:
             is_lost = row.node_id == self._services.catalogs.node_id or row.key in silent
-            if is_lost or (not row.node_id and self.is_due(row)):
-                self._running.add(row.key)
-                self._tasks.start_job(nursery, f"{self._kind}s", self._run_job, Claim(row, self._services))
+            if is_lost or (self.is_gone(row.node_id, self._beats.silence_s(row.key, now)) if row.node_id else self.is_due(row)):
+                claim = self._running[row.key] = Claim(row, self._services)
+                self._tasks.start_job(nursery, f"{self._kind}s", self._run_job, claim)
 
     async def _run_job(self, claim: Claim[R]) -> None:
         try:
@@ -217,7 +238,9 @@ class JobLoop(abc.ABC, Generic[R]):
                     await claim.leave()
                 except (PortError, SqlError) as error:
                     log.info("%s %s: others wait for this node: %s", self._kind, claim.row.name, error)
-            self._running.discard(claim.row.key)
+            del self._running[claim.row.key]
+            self._job_ended.set()
+            self._job_ended = trio.Event()
 
     async def _beat(self, claim: Claim[R]) -> None:
         while True:

@@ -26,3 +26,7 @@ class LastBeats(Generic[K]):
             known, since = last.get(key, (None, now))
             self._seen[key] = (beat, since if known == beat else now)
         return {key for key, (_, since) in self._seen.items() if now - since >= SILENT_S}
+
+    def silence_s(self, key: K, now: float) -> float:
+        """Return for how long something in the last call of `silent` has been silent."""
+        return now - self._seen[key][1]

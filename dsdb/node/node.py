@@ -51,6 +51,8 @@ FINISH_S = 1.0
 """How long a clean stop waits for the clean-up after commits.  Other nodes finish what remains."""
 GIVE_BACK_S = 1.0
 """How long a stopping node gives back its reserved values of sequences, and its lease on the catalogue.  Values that remain leave gaps."""
+JOBS_END_S = 2.0
+"""How long it waits for its jobs to end.  Others take over those that remain as from a dead node."""
 LEASE_HANDOVER_S = 2.0
 """How long a stopping node tries to transfer its leases to other nodes."""
 HANDOVER_CHECK_S = 0.01
@@ -238,11 +240,7 @@ class Node:
                 parts.readiness.stop()
                 parts.store.announce_stop()
                 await parts.sessions.drain(grace_seconds=DRAIN_S)
-                with trio.move_on_after(GIVE_BACK_S):
-                    await parts.sequences.stop()
-                    # Without most nodes the commit would only delay the stop.
-                    if 2 * len(absent_nodes(parts.peers, parts.directory, parts.identity.node_id)) < len(parts.directory.entries()):
-                        await parts.leases.give_up()
+                await _give_back(parts)
                 await parts.cleaner.drain(FINISH_S)
                 await self.after_drain()
                 with trio.move_on_after(LEASE_HANDOVER_S):
@@ -360,3 +358,22 @@ async def hand_over_leases(store: Store, own: StoreId) -> None:
                     break
     while any(store.leaseholder_hint(range_id) in (None, own) for range_id in handed):  # noqa: ASYNC110 (once, at the end of a node)
         await trio.sleep(HANDOVER_CHECK_S)
+
+
+async def _give_back(parts: NodeParts) -> None:
+    """Give up what other nodes would wait for or lose after a stop: jobs, reserved values of sequences, and the lease on the catalogue."""
+
+    def has_most_nodes() -> bool:
+        """Without them a commit would only delay the stop."""
+        return 2 * len(absent_nodes(parts.peers, parts.directory, parts.identity.node_id)) < len(parts.directory.entries())
+
+    # Jobs come first, because they use the other two.
+    if has_most_nodes():
+        with trio.move_on_after(JOBS_END_S):
+            async with trio.open_nursery() as nursery:
+                for loop in (parts.change_feeds, parts.schedules, parts.subscriptions, parts.row_ttl):
+                    nursery.start_soon(loop.stop)
+    with trio.move_on_after(GIVE_BACK_S):
+        await parts.sequences.stop()
+        if has_most_nodes():
+            await parts.leases.give_up()

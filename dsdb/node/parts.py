@@ -456,7 +456,7 @@ class NodeParts:
         self.schema_changes = SchemaChanges(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.change_feeds = ChangeFeeds(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.schedules = BackupSchedules(services, self.executor, self._clock, leads, self.tasks, self.events)
-        self.subscriptions = Subscriptions(services, self.executor, self._clock, leads, self.tasks)
+        self.subscriptions = Subscriptions(services, self.executor, self._clock, leads, self.tasks, self.leases.absent_nodes)
         self.row_ttl = RowTtlJobs(services, self.executor, self._clock, leads, self.tasks)
         version, roles = f"dsdb {__version__}", NodeRoles(self.leases, self.transactions, lambda: self.activity, self._clock)
         self.sessions = SessionServer(
@@ -553,6 +553,7 @@ class NodeParts:
         serves = state in (NodeState.ACTIVE, NodeState.DECOMMISSIONING)
         self.sessions.refuse_new(None if serves else f"the node is {state.value}")
         self.readiness.refuse(None if serves else f"the node is {state.value}")
+        self.services.is_leaving = state is not NodeState.ACTIVE
 
     def _own_entry(self, config: NodeConfig, address: Address) -> NodeEntry:
         advertised = config.advertise or address

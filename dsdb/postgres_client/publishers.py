@@ -17,6 +17,10 @@ from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
 
 _SETUP = "SET search_path = ''; SET row_security = off"
 """Names in values and row filters come with their schemas.  A policy that would hide rows from the copy raises an error."""
+_LIMIT_SILENCE = (
+    "SELECT pg_catalog.set_config(name, '15s', false) FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout' AND source <> 'client'"
+)
+"""Frees the slot of a node that hangs or is cut off about when another takes over.  The connection string may set another limit."""
 
 
 def _name(name: str) -> str:
@@ -138,7 +142,9 @@ class PostgresPublisher:
             await self._query(f"COPY (SELECT {columns} FROM {_rows_of(table)} WHERE {table.row_filter or 'true'}) TO STDOUT")
 
     async def begin_changes(self, slot_name: str, lsn: int, publications: Sequence[str]) -> None:
-        """Ask for the transactions that commit at a position or later."""
+        """Ask for the transactions that commit at a position or later.  The caller must then write every few seconds."""
+        if self._version >= 120_000:
+            await self._query(_LIMIT_SILENCE)
         options = f"proto_version '1', publication_names {_text(','.join(map(_name, publications)))}"
         await self._query(f"START_REPLICATION SLOT {_name(slot_name)} LOGICAL {lsn_text(lsn)} ({options})")
 

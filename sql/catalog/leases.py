@@ -119,7 +119,7 @@ class CatalogLeases(NodeLease):
     ) -> None:
         super().__init__(node_id, transactions, fresh_timestamp, on_catalog, duration_ms)
         self._format_of_texts = format_of_texts
-        self._notify, self._absent_nodes = notify, absent_nodes
+        self._notify, self.absent_nodes = notify, absent_nodes
         self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
         self.fence_waits = 0
         """Statements that wait for a fenced table now."""
@@ -362,8 +362,8 @@ class CatalogLeases(NodeLease):
         A node that renews its lease is not gone.
         """
         first: list[bytes | None] | None = None
-        keys = [lease_key(node_id) for node_id in self._absent_nodes()]
-        while keys and self._absent_nodes():
+        keys = [lease_key(node_id) for node_id in self.absent_nodes()]
+        while keys and self.absent_nodes():
             txn = self._begin()
             rows, now = list(await txn.get(keys)), await txn.read_timestamp()
             first = first or rows

@@ -10,11 +10,15 @@ from pathlib import Path
 
 import psycopg
 import pytest
+import trio
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from dsdb.postgres_client.link import open_link
+from dsdb.postgres_client.publishers import PostgresPublisher
+from dsdb.sql.ports.publishers import SourceError
 from dsdb.testing import Server
 from tests.differential.postgres import NoPostgresError, PostgresServer
 
@@ -325,3 +329,14 @@ def test_two_databases_of_dsdb_follow_each_other_without_a_loop(server: Server) 
         wait_for_rows([(4, 4)])
         first.execute("DROP SUBSCRIPTION back")
         second.execute("DROP SUBSCRIPTION forth")
+
+
+@pytest.mark.parametrize(("options", "limit"), [("", "15s"), ("options='-c wal_sender_timeout=5min'", "5min")])
+def test_the_source_soon_frees_the_slot_of_a_silent_node(postgres: PostgresServer, options: str, limit: str) -> None:
+    async def limit_of_stream() -> object:
+        async with open_link(f"{postgres.conninfo} {options}", replication="database") as link:
+            with pytest.raises(SourceError, match="does not exist"):
+                await PostgresPublisher(link).begin_changes("absent", 0, ["p"])
+            return await link.query("SHOW wal_sender_timeout")
+
+    assert trio.run(limit_of_stream) == [[limit]]

@@ -251,7 +251,7 @@ def test_readers_do_not_wait_for_the_lease_of_a_dead_node(text: str, is_noticed:
         await a.run("COMMENT ON TABLE t IS 'x'")
         hosts.kill(nodes[2])
         if is_noticed:
-            nodes[1].parts.leases._absent_nodes = lambda: [nodes[2].node.node_id]
+            nodes[1].parts.leases.absent_nodes = lambda: [nodes[2].node.node_id]
         async with trio.open_nursery() as nursery:
             nursery.start_soon(b.all, text)
             for _ in range(10):

@@ -7,7 +7,7 @@ import trio
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.job_loop import Claim, JobLoop
-from dsdb.jobs.subscriptions.subscription_run import SubscriptionRun
+from dsdb.jobs.subscriptions.subscription_run import REPORT_S, SubscriptionRun
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.jobs.subscriptions import Progress, Subscription, all_progress
 from dsdb.sql.errors import SqlError
@@ -16,15 +16,24 @@ from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import PortError, Transaction
 
+GONE_S = 4 * REPORT_S
+"""A node without a connection loses its subscriptions after this long without a report.  If it still runs, the epoch stops its commits."""
+
 
 class Subscriptions(JobLoop[Subscription]):
     """Runs on every node.  The one that leads the system range starts subscriptions, and so does one that has just altered any."""
 
     def __init__(
-        self, services: Services, executor: StatementExecutor, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks
+        self,
+        services: Services,
+        executor: StatementExecutor,
+        clock: Clock,
+        is_leader: Callable[[], bool],
+        tasks: BackgroundTasks,
+        absent_nodes: Callable[[], Sequence[int]],
     ) -> None:
         super().__init__("subscription", services, clock, is_leader, tasks)
-        self._executor = executor
+        self._executor, self._absent_nodes = executor, absent_nodes
         self._publishers = services.publishers = PostgresPublishers()
         self._altered = trio.Event()
         services.wake_subscriptions = lambda: self._altered.set()
@@ -53,6 +62,10 @@ class Subscriptions(JobLoop[Subscription]):
     def is_due(self, row: Subscription) -> bool:
         """Tell whether a subscription is enabled."""
         return row.is_enabled
+
+    def is_gone(self, node_id: int, silence_s: float) -> bool:
+        """Tell whether a node has missed some reports, and has no connection to this one.  A node that is only slow keeps its work."""
+        return silence_s >= GONE_S and node_id in self._absent_nodes()
 
     async def work(self, claim: Claim[Subscription]) -> None:
         """Run a subscription."""

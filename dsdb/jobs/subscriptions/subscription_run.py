@@ -199,5 +199,6 @@ def _described(error: SqlError, row: Subscription, *, is_enabled: bool) -> str:
     where = f"In {', of '.join(error.context.splitlines())}." if error.context else None
     enable = f"ALTER SUBSCRIPTION {quoted_name(row.name)} ENABLE"
     then = f"It is tried again by itself, and at once after {enable}." if is_enabled else f"Then run {enable}."
-    first = " ".join(filter(None, [f"{error.message.rstrip('.')}.", error.detail]))[:WHY_CHARS_MAX]
+    message = error.message if error.message.endswith((".", "?")) else f"{error.message}."
+    first = " ".join(filter(None, [message, error.detail]))[:WHY_CHARS_MAX]
     return " ".join(filter(None, [first, where, error.hint, None if is_passing(error) else then]))

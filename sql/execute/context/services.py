@@ -109,6 +109,8 @@ class Services:
 
     is_stopping = False
     """Whether the node is about to end, so that others should continue its schema changes."""
+    is_leaving = False
+    """Whether the node is being drained or removed, so that others should continue its jobs."""
     publishers: Publishers | None = None
     wake_subscriptions: Callable[[], None] | None = None
     """Connects to the sources of subscriptions; starts those that are due, without waiting.  Their job sets both."""
