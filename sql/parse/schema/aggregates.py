@@ -17,7 +17,7 @@ from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.dialect.tokenizer import tokenize
 from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, take_aggregate_arguments, take_signature_type
-from dsdb.sql.parse.phrases import is_string, repeated_option, switch_of, take_signed, take_value
+from dsdb.sql.parse.phrases import is_string, switch_of, take_signed, take_value
 from dsdb.sql.parse.schema.objects import Definition
 
 T = TypeVar("T")
@@ -129,8 +129,6 @@ def _attributes(parser: Parser, kind: str, known: Mapping[str, _Take]) -> dict[s
         position, word = parser.position(), parser.word()
         if (name := _SYNONYMS.get(word, word)) not in known:
             raise SqlSyntaxError(f'{kind} attribute "{word}" not recognized', position=position)
-        if name in found:
-            raise repeated_option(position)
         if not parser.take("=") and known[name] is not _switch:
             raise SqlSyntaxError(f"{word} requires a parameter", position=position)
         found[name] = True if known[name] is _switch and parser.words[parser.index - 1] != "=" else known[name](parser)
