@@ -100,6 +100,7 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "tsvector": st.sampled_from(["", "'a'", "'a':1 'abc':2A,5", "'a b':3 'b':1C"]),
     "tsquery": st.sampled_from(["", "'a'", "'a' <-> 'ab':*", "'b':C | 'abc'", "!'a'"]),
     "ltree": st.sampled_from(["", "a", "a.b", "a.bc", "a.b.é"]),
+    "pg_lsn": st.sampled_from(["0/0", "0/FF", "16/B374D848", "FFFFFFFF/FFFFFFFF"]),
     "regconfig": st.sampled_from(["simple", "english"]),
     "char": st.sampled_from("Abx"),
     "char[]": st.lists(st.sampled_from("Ad"), max_size=2).map(tuple),
@@ -122,7 +123,7 @@ TYPES = {
         ("macaddr8", "MACADDR8"), ("inet", "INET"), ("cidr", "CIDR"),
         ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
         ("vector", "VECTOR"), ("halfvec", "HALFVEC"),
-        ("timetz", "TIMETZ"), ("citext", "CITEXT"), ("ltree", "LTREE"),
+        ("timetz", "TIMETZ"), ("citext", "CITEXT"), ("ltree", "LTREE"), ("pg_lsn", "PG_LSN"),
     )
 }  # fmt: skip
 """One column type for each type code."""
