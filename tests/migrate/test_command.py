@@ -16,8 +16,10 @@ from psycopg.conninfo import make_conninfo
 from dsdb.cli.main import main
 from dsdb.cli.migrate import checksums, schema
 from dsdb.cli.migrate.checksums import TableComparison
+from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.relations import Columns
 from dsdb.cli.migrate.servers import Server
+from dsdb.cli.migrate.stream import Stream
 from dsdb.cli.processes import ProcessCluster
 from tests.differential.postgres import NoPostgresError, PostgresServer
 from tests.migrate.databases import LOGICAL, PATIENCE_S, conninfo_of, migrate_command, new_database, run, wait_until
@@ -217,6 +219,7 @@ def test_postgres_opens_with_the_changes_that_it_has_when_dsdb_is_lost(move: Mov
     move.migrate("--switch", PATIENT)
     run(move.target, "INSERT INTO notes (body) VALUES ('second')")
     wait_until(lambda: run(move.source, "SELECT FROM notes WHERE id = 2"), "the way back")
+    assert "Checksums are equal: 2 rows" in move.migrate()
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         move.url = f"dsdb://127.0.0.1:{unused.getsockname()[1]}"
@@ -233,6 +236,10 @@ def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move
     run(move.source, f"{change}; INSERT INTO tags VALUES ('new'); UPDATE notes SET seen = true")
     assert "only PostgreSQL has: CREATE TABLE public.tags" in move.migrate("--switch", code=1)
     run(move.target, f"{WRITE} SET ROLE postgres; {change}")
+    assert "does not yet follow all tables" in move.migrate("--switch", PATIENT, code=1)
+    # An interrupted run has published the table, and the subscription does not know it.
+    [(name,)] = run(move.source, "SELECT pubname FROM pg_publication")
+    run(move.source, f"ALTER PUBLICATION {name} ADD TABLE tags")
     assert "does not yet follow all tables" in move.migrate("--switch", PATIENT, code=1)
     assert "2 rows in 2 tables" in move.migrate()
     run(move.target, f"{WRITE} UPDATE notes SET body = 'other'")
@@ -353,3 +360,41 @@ def test_checksums_find_differences_in_bounded_readings(move: Move, monkeypatch:
             assert compared(key, "DELETE FROM t WHERE id = 7; INSERT INTO t VALUES (7, 'a', '')") == checksums.Comparison(rows=500)
         run(move.target, "UPDATE t SET a = 'late' WHERE id = 7")
         assert compared(["id"], "UPDATE t SET a = a WHERE id = 7") == checksums.Comparison(rows=500, busy_rows=1)
+
+
+def test_checksums_do_not_depend_on_the_encoding(servers: tuple[PostgresServer, ProcessCluster], move: Move) -> None:
+    run(move.cluster, f"CREATE DATABASE {move.name}")
+    table = "CREATE TABLE t AS SELECT 'Straße'::text AS a"
+    run(move.target, table)
+    for encoding in ("LATIN1", "SQL_ASCII"):
+        run(servers[0].conninfo, f"CREATE DATABASE \"{encoding}\" TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'")
+        run(source := make_conninfo(move.source, dbname=encoding, client_encoding="UTF8"), table)
+        leader, follower = Server(source, is_dsdb=False), Server(move.target, is_dsdb=True)
+        with contextlib.closing(leader), contextlib.closing(follower):
+            comparison = TableComparison("public.t", Columns(every=["a"]), leader=leader, follower=follower, catch_up=lambda: None)
+            assert comparison.run() == checksums.Comparison(rows=1)
+
+
+def test_the_fence_ends_writers_that_are_no_clients(move: Move) -> None:
+    run(move.source, NOTES)
+    with contextlib.closing(Server(move.source, is_dsdb=False)) as server:
+        (fence := Fence(server)).prepare()
+        # It stands for a background worker, such as that of a scheduler.
+        with contextlib.closing(psycopg.connect(move.source, replication="database", cursor_factory=psycopg.ClientCursor)) as worker:
+            worker.autocommit = True
+            worker.execute("BEGIN; INSERT INTO notes (body) VALUES ('late')")
+            fence.close(float("inf"))
+            with pytest.raises(psycopg.OperationalError):
+                worker.execute("COMMIT")
+
+
+def test_skipped_changes_do_not_return_after_a_crash(servers: tuple[PostgresServer, ProcessCluster], move: Move) -> None:
+    run(move.source, "SELECT pg_create_logical_replication_slot('back', 'pgoutput')")
+    run(move.source, NOTES)
+    position = "SELECT slot_name, confirmed_flush_lsn FROM pg_replication_slots WHERE database = current_database()"
+    with contextlib.closing(Server(move.source, is_dsdb=False)) as server:
+        Stream("back", publisher=server, subscriber=server).skip_to_present()
+        skipped = server.rows(position)
+    servers[0].kill()
+    servers[0].start()
+    assert run(move.source, position) == skipped

@@ -51,9 +51,10 @@ def _joined(items: Sequence[str]) -> str:
     return f"concat({', '.join(items) or repr('')})"
 
 
-def _text_of(columns: Sequence[str]) -> str:
-    """Return SQL for a text that tells all rows apart whose values print differently."""
-    return _joined([f"coalesce(length({column}::text) || ':' || ({column}::text COLLATE \"C\"), '-')" for column in columns])
+def _bytes_of(columns: Sequence[str], *, is_utf8: bool) -> str:
+    """Return SQL for UTF-8 that tells all rows apart whose values print differently.  is_utf8: the database has this encoding."""
+    length, whole = ("length({}::text)", "{}") if is_utf8 else ("length(convert_to({}::text, 'UTF8'), 'UTF8')", "convert_to({}, 'UTF8')")
+    return whole.format(_joined([f"coalesce({length.format(one)} || ':' || ({one}::text COLLATE \"C\"), '-')" for one in columns]))
 
 
 class TableComparison:
@@ -62,8 +63,7 @@ class TableComparison:
     def __init__(self, table: str, columns: Columns, *, leader: Server, follower: Server, catch_up: Callable[[], object]) -> None:
         """catch_up: waits until the follower has all that the leader has committed."""
         self._table, self._leader, self._follower, self._catch_up = table, leader, follower, catch_up
-        self._key = columns.key or columns.every
-        self._key_hash, self._row_hash = f"md5({_text_of(self._key)})", checksum(_text_of(columns.every))
+        self._key, self._every = columns.key or columns.every, columns.every
         self._result = Comparison()
 
     def run(self) -> Comparison:
@@ -71,9 +71,11 @@ class TableComparison:
         self._narrow([], _FIRST_DIGITS)
         return self._result
 
-    def _query(self, prefixes: Sequence[str], digits: int, more: str = "") -> str:
-        chosen = f" WHERE left({self._key_hash}, {len(prefixes[0])}) = ANY ('{{{','.join(prefixes)}}}'::text[])" if prefixes else ""
-        return f"SELECT left({self._key_hash}, {digits}), count(*), sum({self._row_hash}){more} FROM ONLY {self._table}{chosen} GROUP BY 1"
+    def _query(self, server: Server, prefixes: Sequence[str], digits: int, more: str = "") -> str:
+        is_utf8 = server.is_dsdb or server.connection().info.parameter_status("server_encoding") == "UTF8"
+        key_hash, row_hash = f"md5({_bytes_of(self._key, is_utf8=is_utf8)})", checksum(_bytes_of(self._every, is_utf8=is_utf8))
+        chosen = f" WHERE left({key_hash}, {len(prefixes[0])}) = ANY ('{{{','.join(prefixes)}}}'::text[])" if prefixes else ""
+        return f"SELECT left({key_hash}, {digits}), count(*), sum({row_hash}){more} FROM ONLY {self._table}{chosen} GROUP BY 1"
 
     def _narrow(self, prefixes: Sequence[str], digits: int) -> None:
         """Compare the rows whose hashes have one of some prefixes, in groups by so many digits.  No prefixes: all rows."""
@@ -94,10 +96,10 @@ class TableComparison:
 
     def _differing(self, prefixes: Sequence[str], digits: int) -> dict[str, int]:
         """Read both servers at the same time, and return the groups that differ, with their numbers of rows."""
-        query = self._query(prefixes, digits)
+        query = self._query(self._leader, prefixes, digits)
         pool = ThreadPoolExecutor(1)
         try:
-            reading = pool.submit(self._follower.rows, query)
+            reading = pool.submit(self._follower.rows, self._query(self._follower, prefixes, digits))
             here = {prefix: (count, total) for prefix, count, total in self._leader.rows(query)}
             there = {prefix: (count, total) for prefix, count, total in reading.result()}
         except BaseException:
@@ -115,10 +117,9 @@ class TableComparison:
         more = f", sum(xmin::text::bigint), min(left({key}, 100))"
         readings: list[tuple[_Groups, _Groups]] = []
         while hashes and len(readings) < 2:
-            query = self._query(hashes, _ALL_DIGITS, more)
-            here = {row[0]: row[1:] for row in self._leader.rows(query)}
+            here = {row[0]: row[1:] for row in self._leader.rows(self._query(self._leader, hashes, _ALL_DIGITS, more))}
             self._catch_up()
-            there = {row[0]: row[1:] for row in self._follower.rows(query)}
+            there = {row[0]: row[1:] for row in self._follower.rows(self._query(self._follower, hashes, _ALL_DIGITS, more))}
             hashes = [one for one in hashes if here.get(one, ())[:2] != there.get(one, ())[:2]]
             readings.append((here, there))
         for one in hashes:

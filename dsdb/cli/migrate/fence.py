@@ -135,8 +135,9 @@ class Fence:
     def _sessions(self) -> dict[int, bool]:
         """Return the sessions of applications, and for each whether this user may end it."""
         # A user who may not see the type of a session sees NULL.  Background workers have no user.
+        # Other processes count while they write, such as the workers of a scheduler: they could commit after the last change has moved.
         found = self._server.rows(f"""
             SELECT pid, current_setting('is_superuser') = 'on' OR usename NOT IN (SELECT rolname FROM pg_roles WHERE rolsuper)
             FROM pg_stat_activity WHERE datname = current_database() AND application_name !~ '^{OWN_NAME}'
-            AND coalesce(backend_type = 'client backend', usename IS NOT NULL)""")
+            AND coalesce(backend_type = 'client backend' OR backend_xid IS NOT NULL AND usename IS NOT NULL, usename IS NOT NULL)""")
         return dict(found)

@@ -60,15 +60,21 @@ class Stream:
 
     def start(self, tables: Sequence[Relation]) -> None:
         """Begin with a copy of the tables, or go on.  Tables that are new are added and copied."""
-        has_changed = self._publish(tables)
+        self._publish(tables)
         if not self._is_subscribed():
             self._drop_slot()  # an interrupted CREATE SUBSCRIPTION may have left it
             self._subscribe("")
             return
         self.enable()
-        subscribed = f"SELECT count(*) FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE subname = '{self._name}'"
-        if has_changed or self._subscriber.value(subscribed) != len(tables):
-            self._subscriber.rows(f"ALTER SUBSCRIPTION {self._name} REFRESH PUBLICATION")
+        # Also if the publication is as it was, because the run that changed it may have ended there.
+        self._subscriber.rows(f"ALTER SUBSCRIPTION {self._name} REFRESH PUBLICATION")
+
+    def carries(self, tables: Sequence[Relation]) -> bool:
+        """Tell whether both the publication and the subscription have exactly some tables."""
+        subscribed = self._subscriber.rows(f"""
+            SELECT nspname, relname FROM pg_subscription s JOIN pg_subscription_rel ON srsubid = s.oid
+            JOIN pg_class c ON c.oid = srrelid JOIN pg_namespace n ON n.oid = relnamespace WHERE subname = '{self._name}'""")
+        return self._published() == {qualified(*row) for row in subscribed} == {table.name for table in tables}
 
     def prepare(self, tables: Sequence[Relation]) -> None:
         """Create all three parts for tables that are equal already.  Nothing flows until `enable`."""
@@ -79,8 +85,13 @@ class Stream:
 
     def skip_to_present(self) -> None:
         """Leave out all changes so far.  They came from the subscriber, and must not return to it."""
-        position = position_of(self._publisher)
-        self._publisher.rows(f"SELECT pg_replication_slot_advance('{self._name}', '{position >> 32:X}/{position & 0xFFFFFFFF:X}')")
+        publisher, name, position = self._publisher, self._name, position_of(self._publisher)
+        publisher.rows(f"SELECT pg_replication_slot_advance('{name}', '{position >> 32:X}/{position & 0xFFFFFFFF:X}')")
+        if not publisher.is_dsdb:
+            # After a crash, PostgreSQL's slot would be back where it was at the last checkpoint.  But a copy of a slot is stored at once.
+            publisher.rows(f"""
+                SELECT pg_copy_logical_replication_slot('{name}', '{name}_copy', true); SELECT pg_drop_replication_slot('{name}');
+                SELECT pg_copy_logical_replication_slot('{name}_copy', '{name}', false); SELECT pg_drop_replication_slot('{name}_copy')""")
 
     def enable(self) -> None:
         """Let changes flow, also after an error has stopped them."""
@@ -105,18 +116,16 @@ class Stream:
     def _is_subscribed(self) -> bool:
         return bool(self._subscriber.rows(f"SELECT 1 FROM pg_subscription WHERE subname = '{self._name}'"))
 
-    def _publish(self, tables: Sequence[Relation]) -> bool:
-        """Make the publication list some tables, and return whether it has changed."""
+    def _publish(self, tables: Sequence[Relation]) -> None:
+        """Make the publication list some tables."""
         publisher, names = self._publisher, [table.name for table in tables]
         if not publisher.rows(f"SELECT 1 FROM pg_publication WHERE pubname = '{self._name}'"):
             publisher.rows(f"CREATE PUBLICATION {self._name}{' FOR TABLE ' if names else ''}{', '.join(names)}")
-            return True
-        if (listed := self.published()) != set(names):
+        elif (listed := self._published()) != set(names):
             change = f"SET TABLE {', '.join(names)}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
             publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
-        return listed != set(names)
 
-    def published(self) -> set[str]:
+    def _published(self) -> set[str]:
         """Return the names of the publication's tables."""
         query = f"SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = '{self._name}'"
         return {qualified(*row) for row in self._publisher.rows(query)}

@@ -21,7 +21,7 @@ from dsdb.cli.migrate.migration import Migration
 from dsdb.cli.migrate.progress import progress
 from dsdb.cli.migrate.schema import compare_schemas, outline
 from dsdb.cli.migrate.servers import MigrationError, ServerError
-from dsdb.cli.migrate.stream import Stream
+from dsdb.cli.migrate.stream import Stream, position_of
 from dsdb.cli.migrate.uncarried import Uncarried
 
 _LAG_SHARE = 0.3
@@ -60,7 +60,7 @@ class Switch:
         schema = compare_schemas(migration, accept=self._accepts_schema)
         relations = migration.shared_relations()
         tables = [one for one in relations if one.is_replicated]
-        if self._stream.published() != {table.name for table in tables}:
+        if not self._stream.carries(tables):
             raise MigrationError(f"{self._new.name} does not yet follow all tables", hint="Run dsdb migrate without options first.")
         self._refuse_other_writers()
         self._wait_small_lag()
@@ -120,6 +120,8 @@ class Switch:
                 self._begin("starting the way back", deadline)
                 if self._has_way_back:
                     self._way_back.skip_to_present()
+                else:
+                    position_of(new)  # flushes the last changes, which PostgreSQL's subscription commits asynchronously
                 migration.save(dsdb_leads=new.is_dsdb, is_followed=self._has_way_back, is_decided=True)
             old.rows("SET statement_timeout = 0")
         except (TimeoutError, ServerError):
