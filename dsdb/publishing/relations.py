@@ -155,7 +155,8 @@ class Relation:
 
     def update(self, old: Row, new: Row) -> bytes:
         """Return the message for a changed row."""
-        identity = self._identity(old) if self.is_whole or self._key(old) != self._key(new) else None
+        # Texts tell 1.0 from 1.00.
+        identity = self._identity(old) if self.is_whole or repr(self._key(old)) != repr(self._key(new)) else None
         return update_message(self.oid, identity, self._values(new), is_whole=self.is_whole)
 
     def delete(self, old: Row) -> bytes:

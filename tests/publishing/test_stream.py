@@ -145,6 +145,13 @@ async def test_a_small_table_that_is_filled_in_place_sends_no_wrong_old_rows(sce
 
 
 @on_a_node
+async def test_a_key_that_is_spelled_otherwise_has_its_old_text(scene: Scene) -> None:
+    await scene.follow("CREATE TABLE t (id NUMERIC PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t")
+    await scene.sent("INSERT INTO t VALUES (1.0)")
+    assert await scene.sent("UPDATE t SET id = 1.00") == [["update t 1.0 > 1.00"]]
+
+
+@on_a_node
 async def test_partitions_are_sent_as_themselves_or_as_their_root(scene: Scene) -> None:
     await scene.follow(
         """CREATE TABLE t (id INT PRIMARY KEY, n INT) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
