@@ -29,7 +29,9 @@ a> SELECT lo_from_bytea(1, 'large')
 \feed 'public."Order"' 0
 \mark
 \moment
+\subscribe
 b> DELETE FROM "Order" WHERE id % 2 = 0
+\subscribed_copy
 \bounds UNSPLIT 2
 \feed_copy
 \past 1
