@@ -13,6 +13,7 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.sql.errors import ProtocolViolationError
+from dsdb.sql.ports.publishers import SourceColumns
 
 _EPOCH_US = 946_684_800_000_000
 _HEADER = struct.Struct(">cQQq")
@@ -44,12 +45,12 @@ class FromElsewhere(msgspec.Struct, frozen=True):
 
 
 class Relation(msgspec.Struct, frozen=True):
-    """How the next changes of a table come.  columns: name and type of each; identity: the numbers of those that identify a row."""
+    """How the next changes of a table come.  identity: the numbers of the columns that identify a row."""
 
     oid: int
     schema: str
     name: str
-    columns: tuple[tuple[str, int], ...]
+    columns: SourceColumns
     identity: tuple[int, ...]
 
 
@@ -161,7 +162,8 @@ def _relation(data: bytes, at: int) -> Relation:
     for number in range(count):
         identity += [number] if data[at] & 1 else []
         column, at = _string(data, at + 1)
-        columns.append((column, struct.unpack_from(">Ii", data, at)[0]))
+        type_oid, modifier = struct.unpack_from(">Ii", data, at)
+        columns.append((column, type_oid, modifier))
         at += 8
     return Relation(oid, schema or "pg_catalog", name, tuple(columns), tuple(identity))
 

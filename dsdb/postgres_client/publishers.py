@@ -83,25 +83,28 @@ class PostgresPublisher:
         # Since version 18 the view has a generated column only if it is sent.
         is_sent += " AND a.attgenerated = ''" if 120_000 <= self._version < 180_000 else ""
         rows = await self._query(
-            f"SELECT c.oid, t.pubname, n.nspname, c.relname, c.relkind, {'t.rowfilter' if has_lists else 'NULL'}, a.attname, a.atttypid "
+            f"SELECT c.oid, t.pubname, n.nspname, c.relname, c.relkind, {'t.rowfilter' if has_lists else 'NULL'}, "
+            "a.attname, a.atttypid, a.atttypmod "
             "FROM pg_catalog.pg_publication_tables t JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname "
             "JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename "
             f"LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND {is_sent} "
             f"WHERE t.pubname IN ({', '.join(map(_text, publications))}) ORDER BY c.oid, t.pubname, a.attnum"
         )
         tables = [_table_of(list(group)) for _, group in groupby(rows, lambda row: row[0])]
-        return await self._without_partitions(tables) if any(table.is_partitioned for table in tables) else tables
+        # Their rows come as those of a partitioned table.
+        partitions = await self._partitions(tables)
+        return [table for table in tables if table.oid not in partitions]
 
-    async def _without_partitions(self, tables: Sequence[PublishedTable]) -> list[PublishedTable]:
-        """Leave out the tables whose rows come as those of a partitioned one."""
-        pairs = await self._query("SELECT inhrelid, inhparent FROM pg_catalog.pg_inherits")
-        parents = {int(child or 0): int(parent or 0) for child, parent in pairs}
+    async def _partitions(self, tables: Sequence[PublishedTable]) -> set[int]:
+        """Return the oids of the partitions of some tables, at all levels."""
         roots = {table.oid for table in tables if table.is_partitioned}
+        pairs = await self._query("SELECT inhrelid, inhparent FROM pg_catalog.pg_inherits") if roots else []
+        parents = {int(child or 0): int(parent or 0) for child, parent in pairs}
 
         def is_within(oid: int) -> bool:
             return oid in parents and (parents[oid] in roots or is_within(parents[oid]))
 
-        return [table for table in tables if not is_within(table.oid)]
+        return set(filter(is_within, parents))
 
     async def create_slot(self, name: str) -> int:
         """Create a slot, and return its position.  This waits for the source's open transactions."""
@@ -130,12 +133,22 @@ class PostgresPublisher:
 
     async def keep(self, tables: Sequence[PublishedTable]) -> None:
         """Keep others from rewriting some tables, which would look empty in the snapshot.  LOCK TABLE would need more rights."""
-        if tables:
-            await self._query("; ".join([f"SELECT 1 FROM {_rows_of(table)} LIMIT 0" for table in tables]))
+        if not tables:
+            return
+        await self._query("; ".join([f"SELECT 1 FROM {_rows_of(table)} LIMIT 0" for table in tables]))
+        # The locks can only follow the snapshot.  The rows of pg_class are those of the snapshot, and the functions see the present.
+        oids = sorted({table.oid for table in tables} | await self._partitions(tables))
+        changed = await self._query(
+            "SELECT n.nspname, c.relname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace "
+            f"WHERE c.oid IN ({', '.join(map(str, oids))}) AND (c.relfilenode <> pg_relation_filenode(c.oid) "
+            "OR c.oid IS DISTINCT FROM to_regclass(quote_ident(n.nspname) || '.' || quote_ident(c.relname))::oid)"
+        )
+        for schema, name in changed:
+            raise SourceError(f'the publisher has rewritten or replaced table "{schema}.{name}" just after the snapshot for its copy')
 
     async def begin_copy(self, table: PublishedTable) -> None:
         """Ask for the published rows and columns of a table, in the text format of COPY."""
-        columns = ", ".join([_name(name) for name, _ in table.columns])
+        columns = ", ".join([_name(name) for name, *_ in table.columns])
         if table.row_filter is None and not table.is_partitioned and columns:
             await self._query(f"COPY {_name(table.schema)}.{_name(table.name)} ({columns}) TO STDOUT")
         else:
@@ -152,7 +165,8 @@ class PostgresPublisher:
 def _table_of(rows: Sequence[Sequence[str | None]]) -> PublishedTable:
     """Combine the rows of one table, one for each publication and column."""
     oid, _, schema, name, kind = [value or "" for value in rows[0][:5]]
-    lists = {tuple([(row[6], int(row[7] or 0)) for row in group if row[6]]) for _, group in groupby(rows, lambda row: row[1])}
+    groups = groupby(rows, lambda row: row[1])
+    lists = {tuple([(row[6], int(row[7] or 0), int(row[8] or 0)) for row in group if row[6]]) for _, group in groups}
     if len(lists) > 1:
         raise FeatureNotSupportedError(f'cannot use different column lists for table "{schema}.{name}" in different publications')
     filters = dict.fromkeys([row[5] for row in rows])

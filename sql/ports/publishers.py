@@ -2,11 +2,14 @@
 
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 import msgspec
 
 from dsdb.sql.errors import SqlConnectionError
+
+SourceColumns: TypeAlias = tuple[tuple[str, int, int], ...]
+"""The name of each column that the source sends, and the oid and the modifier of its type there."""
 
 
 class SourceError(SqlConnectionError):
@@ -14,13 +17,13 @@ class SourceError(SqlConnectionError):
 
 
 class PublishedTable(msgspec.Struct, frozen=True, kw_only=True):
-    """A table of some publications.  columns: the name and the type's oid of each that they send; row_filter: a condition in SQL."""
+    """A table of some publications.  row_filter: a condition in SQL."""
 
     oid: int
     schema: str
     name: str
     is_partitioned: bool = False
-    columns: tuple[tuple[str, int], ...] = ()
+    columns: SourceColumns = ()
     row_filter: str | None = None
 
 

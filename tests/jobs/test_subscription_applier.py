@@ -325,6 +325,24 @@ def test_statements_check_their_options_and_their_user() -> None:
     trio.run(main)
 
 
+def test_reassign_owned_gives_subscriptions_to_a_superuser() -> None:
+    async def main() -> None:
+        async with subscriber() as here:
+            owner = "SELECT subowner::regrole::text FROM pg_subscription"
+            await here.rows("CREATE ROLE ann; CREATE ROLE boss SUPERUSER; ALTER SUBSCRIPTION s OWNER TO boss; DROP OWNED BY boss")
+            with pytest.raises(SqlError, match="some objects depend on it") as raised:
+                await here.rows("DROP ROLE boss")
+            assert raised.value.detail == "owner of subscription s"
+            with pytest.raises(SqlError, match='permission denied to change owner of subscription "s"'):
+                await here.rows("REASSIGN OWNED BY boss TO ann")
+            await here.rows("BEGIN; REASSIGN OWNED BY boss TO root; DROP ROLE boss; ROLLBACK")
+            assert await here.rows(owner) == [("boss",)]
+            await here.rows("REASSIGN OWNED BY boss TO root; DROP ROLE boss")
+            assert await here.rows(owner) == [("root",)]
+
+    trio.run(main)
+
+
 @pytest.mark.parametrize(
     "text",
     [

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from dsdb.postgres_client.link import open_link
-from dsdb.postgres_client.publishers import PostgresPublisher
+from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublishers
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.testing import Server
 from tests.differential.postgres import NoPostgresError, PostgresServer
@@ -294,6 +294,79 @@ def test_a_copy_that_breaks_leaves_no_half_table_and_goes_on_from_another_snapsh
     pair.alter("ENABLE")
     pair.catch_up("a")
     assert pair.value("SELECT count(*) FROM b") == 200_001
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "ALTER TABLE t ALTER n TYPE int USING n + 0",
+        "ALTER TABLE p ALTER m TYPE int USING m + 0",
+        "ALTER TABLE t RENAME TO old; CREATE TABLE t (n int)",
+    ],
+)
+def test_a_snapshot_is_given_up_if_a_table_would_look_empty_in_it(pair: Pair, change: str) -> None:
+    pair.source.execute("""
+        CREATE TABLE t (n int); CREATE TABLE p (n int, m int) PARTITION BY LIST (n); CREATE TABLE leaf PARTITION OF p DEFAULT;
+        INSERT INTO t VALUES (1); INSERT INTO p VALUES (1, 1); CREATE PUBLICATION p FOR TABLE t, p WITH (publish_via_partition_root)
+    """)
+
+    async def main() -> None:
+        async with PostgresPublishers().connect(pair.conninfo.replace("''", "'"), "test") as source:
+            await source.begin_snapshot(pair.name + "_copy")
+            tables = await source.tables(["p"])
+            pair.source.execute(change)
+            with pytest.raises(SourceError, match="just after the snapshot"):
+                await source.keep(tables)
+
+    trio.run(main)
+
+
+def test_values_are_not_rounded_after_the_source_has_raised_a_scale(pair: Pair) -> None:
+    pair.both("CREATE TABLE t (n numeric(6, 2))")
+    pair.source.execute("INSERT INTO t VALUES (1)")
+    pair.subscribe()
+    pair.catch_up("t")
+    pair.source.execute("ALTER TABLE t ALTER n TYPE numeric(8, 4); INSERT INTO t VALUES (1.2345)")
+    pair.wait("state = 'failed' OR (SELECT count(*) FROM t) > 1")
+    assert 'changed the type of column "n"' in str(pair.shown("error"))
+    pair.here.execute("ALTER TABLE t ALTER n TYPE numeric(8, 4)")
+    pair.alter("ENABLE")
+    pair.catch_up("t")
+
+
+def test_a_refresh_does_not_take_the_rows_of_a_replaced_table_for_its_copy(pair: Pair) -> None:
+    pair.both("CREATE TABLE t (n int)")
+    pair.subscribe("TABLE t")
+    pair.catch_up()
+    pair.source.execute("DROP TABLE t; CREATE TABLE t AS SELECT 1 AS n; ALTER PUBLICATION p ADD TABLE t")
+    with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="has been replaced"):
+        pair.alter("REFRESH PUBLICATION")
+    pair.here.execute("DROP TABLE t; CREATE TABLE t (n int)")
+    pair.alter("REFRESH PUBLICATION")
+    pair.catch_up("t")
+
+
+def test_a_change_without_an_identity_hits_no_row(pair: Pair) -> None:
+    pair.source.execute("CREATE TABLE p (n int) PARTITION BY LIST (n); CREATE TABLE leaf PARTITION OF p (PRIMARY KEY (n)) DEFAULT")
+    pair.here.execute("CREATE TABLE p (n int PRIMARY KEY)")
+    pair.subscribe("TABLE p WITH (publish_via_partition_root)")
+    pair.source.execute("INSERT INTO p VALUES (1), (2)")
+    pair.catch_up("p")
+    pair.source.execute("DELETE FROM p WHERE n = 2")
+    pair.wait("state = 'failed' OR (SELECT count(*) FROM p) < 2")
+    assert pair.value("SELECT array_agg(n ORDER BY n) FROM p") == [1, 2]
+    assert "no replica identity" in pair.failure()
+
+
+def test_it_goes_on_after_its_owner_was_replaced_and_dropped(pair: Pair) -> None:
+    pair.both("CREATE TABLE t (n int)")
+    pair.here.execute("CREATE ROLE leaving SUPERUSER")
+    pair.subscribe()
+    pair.alter("OWNER TO leaving")
+    pair.catch_up()
+    pair.here.execute("REASSIGN OWNED BY leaving TO root; DROP ROLE leaving")
+    pair.source.execute("INSERT INTO t VALUES (1)")
+    wait_for(lambda: pair.value("SELECT count(*) FROM t"), lambda: pair.shown("error"))
 
 
 def test_passwords_are_shown_nowhere(pair: Pair) -> None:

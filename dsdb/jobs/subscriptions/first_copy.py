@@ -68,7 +68,7 @@ async def _copy(
     assert described is not None, "the target has checked that"
     sent_positions(described, found.columns)
     await source.begin_copy(found)
-    names = [column for column, _ in found.columns]
+    names = [column for column, *_ in found.columns]
     listed = f" ({', '.join(map(quoted_name, names))})" if names else ""
     stream = _SourceRows(source, names, lambda count: on_rows(table.table_id, count))
     rows = await target.run(f"COPY {name_in(catalog, described)}{listed} FROM STDIN", stream)

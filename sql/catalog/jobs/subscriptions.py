@@ -12,12 +12,12 @@ Invariants:
 """
 
 import enum
-from typing import TypeAlias
 
 import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.object_ids import object_oid
+from dsdb.sql.ports.publishers import SourceColumns
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import decode_id, prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -26,9 +26,6 @@ ORIGINS = prefix_span(system_key("replication origin"))
 """A transaction that writes one of these keys is that of a subscription."""
 REPORT_AGE_MAX_US = 7_000_000
 """A node reports at least twice in this time.  An older report says nothing about the present."""
-
-SourceColumns: TypeAlias = tuple[tuple[str, int], ...]
-"""The name of each column that the source sends, and the oid of its type there."""
 
 
 class SubscriptionState(enum.StrEnum):

@@ -330,6 +330,11 @@ def _replace_tables(txn: Transaction, olds: Sequence[SubscribedTable], news: Seq
     known = {each.table_id: each for each in olds}
     for new in news:
         old = known.pop(new.table_id, None)
+        if old is not None and old.source_oid != new.source_oid and new.needs_copy and not old.needs_copy:
+            raise ObjectNotInStateError(
+                f'table "{new.schema}.{new.name}" has been replaced at the source, and still has the rows of the former one here',
+                hint="Drop and create it here, so that it is copied again. To keep its rows, refresh WITH (copy_data = false).",
+            )
         put_row(txn, new if old is None else replace(new, needs_copy=old.needs_copy, lsn=old.lsn, rows=old.rows))
     for old in known.values():
         txn.delete(old.key)

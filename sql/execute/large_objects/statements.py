@@ -86,6 +86,8 @@ class OwnedPlan:
         if table is not None and not execution.is_in_block:
             raise BlockNeededError
         result = await self._of_catalog.run(execution)
+        # It may have written the rows of subscriptions, and nothing else.  Their commit needs a catalogue, too.
+        self.is_reading = session.transaction is not None and session.transaction.has_written
         if table is None:
             return result
         role_ids = [role_id_of(name, editor, session) for name in self._statement.roles]

@@ -24,7 +24,6 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import ImpliedWrite, bind_load, bind_row_change
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
-from dsdb.sql.catalog.jobs.subscriptions import SourceColumns
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object
@@ -40,12 +39,14 @@ from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
+from dsdb.sql.ports.publishers import SourceColumns
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.types.named_objects import object_conversion
 from dsdb.sql.types.text_format import text_reader
+from dsdb.sql.types.type_ids import type_modifier
 from dsdb.storage.datum import Datum
 
 BLOCKS_FROM_ROWS = 4_096
@@ -102,24 +103,27 @@ class StepPlan:
 def sent_positions(table: TableDescriptor, columns: SourceColumns) -> list[int]:
     """Return the position of each column that the source sends.  Raises UndefinedColumnError, InvalidColumnReferenceError."""
     positions = {column.name: at for at, column in enumerate(table.columns) if not column.hidden}
-    for name, _ in columns:
+    for name, *_ in columns:
         if name not in positions:
             raise UndefinedColumnError(f'table "{table.name}" lacks column "{name}", which the source sends', hint=_ALTER_HINT)
         if table.columns[positions[name]].generated is not None:
             message = f'column "{name}" of table "{table.name}" is generated, but the source sends its values'
             raise InvalidColumnReferenceError(message, hint="Drop its expression here, or leave the column out of the publication.")
-    return [positions[name] for name, _ in columns]
+    return [positions[name] for name, *_ in columns]
 
 
 def _check_former(table: TableDescriptor, sent: SentTable) -> None:
     """Raise ObjectNotInStateError if the source has dropped or converted a column, and the table has not.  No change shows that."""
-    types = dict(sent.columns)
-    for name, former_oid in sent.former:
-        column, oid = table.column(name), types.get(name)
-        if column is not None and oid is None:
+    columns = {each[0]: each for each in sent.columns}
+    for former in sent.former:
+        column, present = table.column(name := former[0]), columns.get(name)
+        if column is None or present == former:
+            continue
+        if present is None:
             raise ObjectNotInStateError(f'the source no longer sends column "{name}" of table "{table.name}"', hint=_ACCEPT_HINT)
-        # The oids of users' types differ between servers.
-        if column is not None and oid is not None and oid != former_oid and min(oid, FIRST_OID) != min(type_oid(column.type), FIRST_OID):
+        # The oids of users' types differ between servers.  With the old scale or precision, new values would be rounded.
+        _, oid, modifier = present
+        if (min(oid, FIRST_OID), modifier) != (min(type_oid(column.type), FIRST_OID), type_modifier(column.type)):
             raise ObjectNotInStateError(f'the source has changed the type of column "{name}" of table "{table.name}"', hint=_ACCEPT_HINT)
 
 
@@ -223,6 +227,12 @@ class _TableChanges:
 
     @cached_property
     def _finder(self) -> RowFinder:
+        # Every row would match.  PostgreSQL checks only the identity of a partition, also if it sends the changes as those of the root.
+        if self._sent.columns and not self._sent.identity:
+            raise ObjectNotInStateError(
+                f'the source has changed a row of table "{self._table.name}", which has no replica identity there',
+                hint="Give the partitioned table a primary key at the source, and make this change here yourself.",
+            )
         return row_finder(self._delete.compiled, self._positions, self._sent.identity)
 
     async def write(self, changes: Sequence[RowChange], execution: Execution) -> None:

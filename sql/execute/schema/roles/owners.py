@@ -20,6 +20,7 @@ from dsdb.sql.execute.objects.graph import ObjectGraph, place_of
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit, check_is_online
 from dsdb.sql.execute.schema.removal import remove_objects
 from dsdb.sql.execute.schema.roles.grants import PRESENT_USER, role_id_of
+from dsdb.sql.execute.schema.roles.subscription_owners import reassign_subscriptions
 from dsdb.sql.parse.rights.grants import OwnedStatement
 
 
@@ -76,6 +77,7 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
             owned = [each for each in (*Database.every(place), *objects) if each.owner_id in ids and each.is_owned_alone]
             if statement.new_owner is not None:
                 owner_id = new_owner_id(statement.new_owner, editor, session)
+                await reassign_subscriptions(ids, owner_id, execution)
                 for each in owned:
                     each.give(editor, owner_id)
                 return ()

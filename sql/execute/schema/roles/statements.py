@@ -16,7 +16,7 @@ import msgspec
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
-from dsdb.sql.catalog.jobs.subscriptions import Subscription, subscriptions
+from dsdb.sql.catalog.jobs.subscriptions import Subscription
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID, check_not_predefined
 from dsdb.sql.catalog.rights import Access, acting_role, has_only_root, role_ids
@@ -44,6 +44,7 @@ from dsdb.sql.execute.schema.roles.default_privileges import plan_default_privil
 from dsdb.sql.execute.schema.roles.grants import PRESENT_USER, plan_grant
 from dsdb.sql.execute.schema.roles.owners import named_by, plan_owned
 from dsdb.sql.execute.schema.roles.passwords import PASSWORD_CHARS_MIN, make_verifier
+from dsdb.sql.execute.schema.roles.subscription_owners import present_subscriptions
 from dsdb.sql.parse.rights.grants import DefaultPrivilegesStatement, GrantStatement, OwnedStatement, RightsStatement
 from dsdb.sql.parse.rights.roles import (
     AlterRoleStatement,
@@ -94,7 +95,7 @@ def _planned(tag: str, edit: Callable[["_RoleChange"], Sequence[Notice]]) -> Ddl
                 change.password_chars_min = int(settings.get("password_chars_min", PASSWORD_CHARS_MIN))
             if tag == "DROP ROLE":
                 change.schedules = await backup_schedules(execution.services.begin())
-                change.subscriptions = await subscriptions(execution.services.begin())
+                change.subscriptions = await present_subscriptions(execution)
             return tuple(edit(change))
 
         return run
@@ -226,17 +227,12 @@ class _RoleChange:
                 if left != member.member_of:
                     self._editor.replace_role(self._latest(member), msgspec.structs.replace(self._latest(member), member_of=left))
             holding = named_by(catalog, role.role_id, self._session)
+            holding += [f"owner of subscription {each.name}" for each in self.subscriptions if each.owner_id == role.role_id]
             scheduled = [each.name for each in self.schedules if each.owner_id == role.role_id]
             if scheduled and not holding:
                 raise DependentObjectsError(
                     f'role "{role.name}" cannot be dropped because it owns schedule "{scheduled[0]}"',
                     hint="DROP SCHEDULE removes it. Another role can create it again.",
-                )
-            subscribed = [each.name for each in self.subscriptions if each.owner_id == role.role_id]
-            if subscribed and not holding:
-                raise DependentObjectsError(
-                    f'role "{role.name}" cannot be dropped because it owns subscription "{subscribed[0]}"',
-                    hint="ALTER SUBSCRIPTION ... OWNER TO gives it to another superuser.",
                 )
             if holding:
                 raise DependentObjectsError(
