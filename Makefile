@@ -1,4 +1,4 @@
-# Needs only Python 3.11+ and make.  docs/testing.md says what each target checks.
+# Needs only Python 3.11+ and make.  docs/internals/testing.md says what each target checks.
 # make setup PYTHON=python3.12 takes that one; otherwise the fastest that is found.
 VENV := .venv
 BIN := $(VENV)/bin

@@ -20,63 +20,63 @@ validation:
   anchors: warn
 nav:
   - Overview: README.md
-  - Tutorial: tutorial.md
-  - Coming from PostgreSQL: postgresql.md
+  - Tutorial: guides/tutorial.md
+  - Coming from PostgreSQL: guides/postgresql.md
   - Guides:
-      - Applications and tools: applications.md
+      - Applications and tools: guides/applications.md
       - Django: guides/django.md
       - SQLAlchemy: guides/sqlalchemy.md
       - Data frames: guides/data-frames.md
       - Slow queries: guides/slow-queries.md
-      - Moving data: data.md
-      - Changefeeds: changefeeds.md
-      - Subscriptions: subscriptions.md
-      - Publications: publications.md
+      - Moving data: guides/data.md
+      - Changefeeds: guides/changefeeds.md
+      - Subscriptions: guides/subscriptions.md
+      - Publications: guides/publications.md
       - Testing with pytest: guides/pytest.md
   - Deployment:
-      - Starting nodes: deployment/README.md
-      - systemd, Docker, Kubernetes: deployment/services.md
-      - Hosts, HAProxy, PgBouncer: deployment/proxies.md
-      - All cores: deployment/cores.md
+      - Starting nodes: operations/deployment.md
+      - systemd, Docker, Kubernetes: operations/services.md
+      - Hosts, HAProxy, PgBouncer: operations/proxies.md
+      - All cores: operations/cores.md
   - Operations:
-      - Running a cluster: operations.md
-      - Backups: backups.md
-      - Monitoring: monitoring.md
-      - Console: console.md
-      - Upgrades: upgrades.md
-      - Security: security.md
+      - Running a cluster: operations/README.md
+      - Backups: operations/backups.md
+      - Monitoring: operations/monitoring.md
+      - Console: operations/console.md
+      - Upgrades: operations/upgrades.md
+      - Security: operations/security.md
   - Reference:
-      - Python API: python.md
-      - SQL: sql.md
-      - dsdb's own statements: statements.md
-      - Functions and operators: sql-functions.md
-      - Routines and triggers: routines.md
-      - Your own aggregates and operators: aggregates.md
-      - Collations: collations.md
-      - Large objects: large-objects.md
-      - SQL/JSON: json.md
-      - Text search: search.md
-      - Vectors: vectors.md
-      - Range types: ranges.md
-      - Exclusion constraints: exclusion.md
-      - Partitions: partitions.md
-      - Extensions: extensions.md
-      - System tables: system-tables.md
-      - Absent from dsdb: absent.md
+      - Python API: guides/python.md
+      - SQL: sql/README.md
+      - dsdb's own statements: sql/statements.md
+      - Functions and operators: sql/functions.md
+      - Routines and triggers: sql/routines.md
+      - Your own aggregates and operators: sql/aggregates.md
+      - Collations: sql/collations.md
+      - Large objects: sql/large-objects.md
+      - SQL/JSON: sql/json.md
+      - Text search: sql/search.md
+      - Vectors: sql/vectors.md
+      - Range types: sql/ranges.md
+      - Exclusion constraints: sql/exclusion.md
+      - Partitions: sql/partitions.md
+      - Extensions: sql/extensions.md
+      - System tables: sql/system-tables.md
+      - Absent from dsdb: sql/absent.md
       - Benchmarks: benchmarks.md
       - Limits: limits.md
   - Internals:
       - Architecture:
-          - Overview: architecture/README.md
-          - Connections: architecture/network.md
-          - Queries: architecture/queries.md
-          - The optimiser: architecture/optimiser.md
-          - Tables: architecture/tables.md
-          - Transactions: architecture/transactions.md
-          - The rules of transactions: architecture/rules.md
-          - Coordinator: architecture/coordinator.md
-          - Store: architecture/store.md
-          - Storage: architecture/storage.md
+          - Overview: internals/README.md
+          - Connections: internals/network.md
+          - Queries: internals/queries.md
+          - The optimiser: internals/optimiser.md
+          - Tables: internals/tables.md
+          - Transactions: internals/transactions.md
+          - The rules of transactions: internals/rules.md
+          - Coordinator: internals/coordinator.md
+          - Store: internals/store.md
+          - Storage: internals/storage.md
       - Decisions:
           - Overview: decisions/README.md
           - Transactions: decisions/transactions.md
@@ -84,6 +84,6 @@ nav:
           - Storage: decisions/storage.md
           - Queries: decisions/queries.md
           - Dependencies: decisions/dependencies.md
-      - Working on dsdb: contributing.md
-      - Testing: testing.md
+      - Working on dsdb: internals/contributing.md
+      - Testing: internals/testing.md
       - Glossary: glossary.md

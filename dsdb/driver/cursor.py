@@ -345,7 +345,7 @@ class Cursor:
 
         file: a binary or text file object for STDIN or STDOUT.
 
-        Examples: `COPY t FROM 'rows.csv' (FORMAT csv, HEADER)`, `COPY (SELECT …) TO STDOUT (FORMAT jsonl)`.  See docs/data.md.
+        Examples: `COPY t FROM 'rows.csv' (FORMAT csv, HEADER)`, `COPY (SELECT …) TO STDOUT (FORMAT jsonl)`.  See docs/guides/data.md.
         """
         self._reset()
         self._row_count = run_copy(self._connection, sql, file)

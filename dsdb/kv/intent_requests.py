@@ -7,7 +7,7 @@
     bulk writes   as a large txn, with a LayBlockRequest or LayChangesRequest in place of many prewrites
 
 The *anchor* is the first key that the transaction writes.  Its range keeps the transaction record.  Rule numbers refer to
-docs/architecture/rules.md.
+docs/internals/rules.md.
 
 Invariants:
 - All requests may arrive twice, late and in any order.  The record and the intents decide, not the order of requests.

@@ -1,7 +1,7 @@
 """Requests to a range, and their replies.
 
 Every request names its range.  The leaseholder compares the keys with its applied descriptor under the latch, and returns RangeKeyMismatch
-or NotLeaseholder (`errors`) if the request is in the wrong place.  Rule numbers refer to docs/architecture/rules.md.
+or NotLeaseholder (`errors`) if the request is in the wrong place.  Rule numbers refer to docs/internals/rules.md.
 
 Invariants:
 - If `ts` is None, the leaseholder takes a fresh oracle timestamp after the request has arrived, and returns it.

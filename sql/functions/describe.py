@@ -1,6 +1,6 @@
-"""Prints the registered functions as Markdown: the page for users, docs/sql-functions.md, or a complete list.
+"""Prints the registered functions as Markdown: the page for users, docs/sql/functions.md, or a complete list.
 
-python -m dsdb.sql.functions.describe > docs/sql-functions.md
+python -m dsdb.sql.functions.describe > docs/sql/functions.md
 """
 
 from collections import defaultdict
@@ -49,8 +49,8 @@ Some have their own syntax:
 | | `current_query()`: the text that the client has sent, also within a routine or trigger |
 | | `system_user`: `scram-sha-256:name`, `cert:name`, or NULL after a log-in without proof |
 | sequences | `nextval`, `setval`, `currval`, `lastval`, `pg_sequence_last_value` |
-| [advisory locks](sql.md#advisory-locks) | `pg_advisory_[xact_]lock`, `pg_try_advisory_[xact_]lock`, `pg_advisory_unlock`; `…_shared` |
-| [notifications](sql.md#notifications) | `pg_notify`, `pg_listening_channels`, `pg_notification_queue_usage` |
+| [advisory locks](README.md#advisory-locks) | `pg_advisory_[xact_]lock`, `pg_try_advisory_[xact_]lock`, `pg_advisory_unlock`; `…_shared` |
+| [notifications](README.md#notifications) | `pg_notify`, `pg_listening_channels`, `pg_notification_queue_usage` |
 | [large objects](large-objects.md) | `lo_create`, `lo_open`, `loread`, `lowrite`, `lo_get`, `lo_put`, `lo_unlink` and the others |
 | other effects | `set_config`, `pg_sleep[_for]`, `pg_cancel_backend`, `pg_terminate_backend`, `setseed` (which no `DEFAULT` follows) |
 | catalogue | PostgreSQL's functions for clients: `format_type`, `pg_get_…def`, `obj_description`, `to_regclass`, `has_…_privilege`, … |

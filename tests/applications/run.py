@@ -4,7 +4,7 @@
 
 A script names its packages in its first lines (`packages`), takes a `postgresql://` URL, and exits with 0 if all is well.  OTHER_URLS in
 its environment has the URLs of the other nodes.  The exit code of this module is 1 if a script fails on dsdb and is not in LACKING, and
-else 2 if PostgreSQL, a script or a package is missing.  Each result also goes into the table of docs/applications.md (`table`).
+else 2 if PostgreSQL, a script or a package is missing.  Each result also goes into the table of docs/guides/applications.md (`table`).
 """
 
 import argparse

@@ -1,6 +1,6 @@
-"""The table of applications in docs/applications.md, which `make applications` writes.
+"""The table of applications in docs/guides/applications.md, which `make applications` writes.
 
-    run ── keep(name, result) ──▶ results.json ──▶ docs/applications.md
+    run ── keep(name, result) ──▶ results.json ──▶ docs/guides/applications.md
 
 A result replaces the earlier one of its script, so a run of some scripts leaves the other rows as they are.
 """
@@ -14,7 +14,7 @@ from bench.table import with_table
 
 SCRIPTS = Path(__file__).with_name("scripts")
 KEPT = Path(__file__).with_name("results.json")
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "applications.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/guides/applications.md"
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):

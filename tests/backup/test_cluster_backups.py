@@ -330,7 +330,7 @@ def test_a_schedule_backs_up_the_cluster(source: Connection, empty: Connection, 
 
 @pytest.mark.long
 def test_the_examples_of_the_manual_run(source: Connection, empty: Connection, tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs/backups.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/operations/backups.md").read_text()
     blocks = re.findall(r"```text\n(.*?)```", page.replace("'/backups", f"'{tmp_path}"), re.DOTALL)
     moment = ""
     for statement in "".join(blocks).splitlines():

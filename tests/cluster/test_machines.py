@@ -119,7 +119,7 @@ def test_load_spreads_a_small_table_over_the_processes(machines: Machines) -> No
 
 
 def test_the_manuals_command_starts_a_process_for_each_core(machines: Machines) -> None:
-    manual = Path(__file__).parents[2].joinpath("docs/deployment/cores.md").read_text()
+    manual = Path(__file__).parents[2].joinpath("docs/operations/cores.md").read_text()
     [options] = re.findall(r"^dsdb start (.*)", manual, re.MULTILINE)
     cores = sorted(os.sched_getaffinity(0))[: min(usable_cores(), 2)]
     machine = machines("m", *options.split(), launcher=("taskset", "-c", ",".join(map(str, cores)), *LAUNCHER)).start()

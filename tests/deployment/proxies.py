@@ -1,4 +1,4 @@
-"""Runs PgBouncer and HAProxy with the configurations of docs/deployment/proxies.md.  Only addresses and paths are replaced."""
+"""Runs PgBouncer and HAProxy with the configurations of docs/operations/proxies.md.  Only addresses and paths are replaced."""
 
 import contextlib
 import os

@@ -24,6 +24,7 @@ from dsdb.cli.start import CLEAN_STOP_S, start_command
 from tests.deployment.loopback import PATIENCE_S, free_ports, wait_until
 
 DOCS = Path(__file__).parents[2] / "docs/deployment"
+PAGES = DOCS.with_name("operations")
 SERVICE_LINKS = {"DSDB_PORT": "tcp://127.0.0.1:1", "DSDB_CLIENTS_PORT_7432_TCP": "tcp://127.0.0.1:1", "DSDB_CLIENTS_SERVICE_PORT_SQL": "1"}
 """Some of the variables that Kubernetes gives to each pod."""
 
@@ -107,7 +108,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 def blocks(page: str, heading: str, language: str) -> list[str]:
-    section = (DOCS / page).read_text().split(f"# {heading}\n")[1].split("\n## ")[0]
+    section = (PAGES / page).read_text().split(f"# {heading}\n")[1].split("\n## ")[0]
     return re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
 
 
@@ -125,9 +126,9 @@ def image() -> tuple[list[str], dict[str, str]]:
 
 
 def test_the_pages_list_every_option_and_the_file_is_valid(tmp_path: Path) -> None:
-    page = "".join((DOCS / name).read_text() for name in ("README.md", "cores.md"))
+    page = "".join((PAGES / name).read_text() for name in ("deployment.md", "cores.md"))
     assert [option.opts for option in start_command.params if f"`{option.opts[0]}" not in page] == []
-    (tmp_path / "dsdb.toml").write_text(blocks("README.md", "Options", "toml")[0])
+    (tmp_path / "dsdb.toml").write_text(blocks("deployment.md", "Options", "toml")[0])
     assert start_command.make_context("start", ["--config", str(tmp_path / "dsdb.toml")]).params["locality"] == "region=eu,zone=a"
 
 
@@ -138,7 +139,7 @@ def test_the_package_runs_as_a_module() -> None:
 
 @pytest.mark.long
 def test_the_commands_of_the_first_page(site: Site) -> None:
-    for number, words in enumerate(commands("README.md", "Starting and stopping nodes")):
+    for number, words in enumerate(commands("deployment.md", "Starting and stopping nodes")):
         defaults = {"DSDB_LISTEN": "127.0.0.1:7432", "DSDB_HTTP": "127.0.0.1:7480"}
         site.start(number, words, defaults | {"DSDB_LOG_LEVEL": "error"})
         site.wait_for(200, "/health", numbers=[number])
@@ -148,8 +149,8 @@ def test_the_commands_of_the_first_page(site: Site) -> None:
     assert [line.partition(" INFO ")[2] for line in log if " INFO " in line] == ["dsdb: the process ends with code 0"]
 
     heading = "The same command on every node"
-    variables = dict(re.findall(r"export (\w+)=(.*)", blocks("README.md", heading, "sh")[0]))
-    *starts, init = commands("README.md", heading)
+    variables = dict(re.findall(r"export (\w+)=(.*)", blocks("deployment.md", heading, "sh")[0]))
+    *starts, init = commands("deployment.md", heading)
     for number, words in enumerate(starts[:2]):
         site.start(number, words[:-1], variables)
     site.wait_for(200, "/health/live", numbers=[0, 1])
@@ -247,6 +248,6 @@ def test_the_stateful_set(site: Site) -> None:
     assert site.probe(2, *live) == 200
     site.stop(2)
     lines = [json.loads(line) for line in site.output(2).splitlines()]
-    assert list(lines[0]) == list(json.loads(blocks("README.md", "Logs", "json")[0]))
+    assert list(lines[0]) == list(json.loads(blocks("deployment.md", "Logs", "json")[0]))
     assert lines[-1]["message"] == "the process ends with code 0"
     assert site.output(2) == (site.home / "data2/store/dsdb.log").read_text()

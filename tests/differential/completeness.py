@@ -1,6 +1,6 @@
 """Compares what dsdb has with PostgreSQL's own lists, and keeps the list of what is absent true.
 
-    python -m tests.differential.completeness          rewrites sql/catalog/absent.txt and docs/absent.md
+    python -m tests.differential.completeness          rewrites sql/catalog/absent.txt and docs/sql/absent.md
 
     names in PostgreSQL's catalogue ─▶ those that dsdb lacks ─▶ each keeps its reason, and a new one gets NOT_YET ─▶ list ─▶ page
 
@@ -27,7 +27,7 @@ from tests.differential.postgres import run_postgres
 
 Connection = psycopg.Connection[Any]
 ROOT = Path(__file__).parents[2]
-LIST, PAGE = ROOT / "sql" / "catalog" / LIST_FILE, ROOT / "docs" / "absent.md"
+LIST, PAGE = ROOT / "sql" / "catalog" / LIST_FILE, ROOT / "docs/sql/absent.md"
 NOT_YET = "dsdb does not have them yet."
 OF_EXTENSIONS = "functions of extensions"
 """The kind that PostgreSQL's catalogue does not list.  A name leaves it when dsdb gets the function."""
@@ -138,7 +138,7 @@ _INTRODUCTION = """\
 # Absent from dsdb
 
 These relations, types, functions, settings and predefined roles of PostgreSQL 15 do not exist in dsdb. A comparison with PostgreSQL's
-catalogue writes this page (`python -m tests.differential.completeness`), and a test keeps it complete. [SQL](sql.md#not-supported) lists
+catalogue writes this page (`python -m tests.differential.completeness`), and a test keeps it complete. [SQL](README.md#not-supported) lists
 the missing syntax.
 
 A call of an absent function gives `0A000` with the reason. *Calls* are the absent overloads of functions that exist. The functions behind

@@ -38,11 +38,11 @@ from tests.differential.postgres import NoPostgresError, find_programs, run_post
 ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 WHOLE_PAGES = (
-    *("tutorial.md", "postgresql.md", "python.md", "statements.md", "changefeeds.md"),
+    *("guides/tutorial.md", "guides/postgresql.md", "guides/python.md", "sql/statements.md", "guides/changefeeds.md"),
     *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md"),
 )
 """Pages whose examples build on each other."""
-RUN_ELSEWHERE = ("deployment/README.md", "deployment/cores.md", "deployment/services.md", "deployment/proxies.md", "guides/pytest.md")
+RUN_ELSEWHERE = ("operations/deployment.md", "operations/cores.md", "operations/services.md", "operations/proxies.md", "guides/pytest.md")
 """Pages whose examples `tests/deployment`, `tests/cluster` and `tests/testing` run."""
 PROGRAMS = ("python", "psql", "pg_dump", "pg_dumpall", "pg_restore")
 """Commands that a shell runs."""
@@ -260,10 +260,10 @@ def test_the_readme_runs_from_top_to_bottom(terminal: Callable[..., Terminal]) -
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", [name for name in WHOLE_PAGES if name not in ("postgresql.md", "changefeeds.md")])
+@pytest.mark.parametrize("name", [name for name in WHOLE_PAGES if name not in ("guides/postgresql.md", "guides/changefeeds.md")])
 def test_a_page_runs_from_top_to_bottom(name: str, terminal: Callable[..., Terminal]) -> None:
     reader = terminal()
-    if name != "tutorial.md":
+    if name != "guides/tutorial.md":
         reader.run("sh", "dsdb start")
     reader.read(ROOT / "docs" / name)
 
@@ -274,7 +274,7 @@ def test_the_changefeeds_of_the_page_are_accepted(terminal: Callable[..., Termin
         reader = terminal()
         reader.ports["8080"] = str(receiver.getsockname()[1])
         reader.run("sh", "dsdb start")
-        reader.read(ROOT / "docs" / "changefeeds.md")
+        reader.read(ROOT / "docs/guides/changefeeds.md")
 
 
 @pytest.mark.long
@@ -291,7 +291,7 @@ def test_a_database_comes_from_postgresql_and_goes_back(terminal: Callable[..., 
         reader = terminal()
         reader.ports["5432"] = str(conninfo_to_dict(postgres)["port"])
         reader.run("sh", "dsdb start")
-        reader.read(ROOT / "docs" / "postgresql.md")
+        reader.read(ROOT / "docs/guides/postgresql.md")
         for server, database in ((reader.url.replace("dsdb://", "postgresql://root@"), "large_shop"), (postgres, "shop_again")):
             with psycopg.connect(server, dbname=database) as connection:
                 assert connection.execute("SELECT * FROM accounts").fetchall() == [(1, 100)]

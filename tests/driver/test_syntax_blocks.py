@@ -1,4 +1,4 @@
-"""Every form that the syntax blocks of docs/statements.md allow is a statement for the parser."""
+"""Every form that the syntax blocks of docs/sql/statements.md allow is a statement for the parser."""
 
 import itertools
 import re
@@ -72,7 +72,7 @@ def problems_of(block: str) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    "block", [pytest.param(text, id=str(line)) for line, language, text in blocks(ROOT / "docs/statements.md") if language == "text"]
+    "block", [pytest.param(text, id=str(line)) for line, language, text in blocks(ROOT / "docs/sql/statements.md") if language == "text"]
 )
 def test_all_forms_are_parsed(block: str) -> None:
     assert problems_of(block) == []

@@ -1,4 +1,4 @@
-"""`make lives`: generated lives of a database, beside PostgreSQL.  docs/testing.md says how to read and extend them.
+"""`make lives`: generated lives of a database, beside PostgreSQL.  docs/internals/testing.md says how to read and extend them.
 
 python -m tests.lives --minutes 60 --seed 1                 stop at the first fault, and shorten its script
 python -m tests.lives --release 86c58855 --keep-going       nodes of that commit; list all faults, grouped

@@ -264,7 +264,7 @@ async def test_a_task_that_fails_again_and_again(host: Host, tmp_path: Path) -> 
 
 def test_every_rule_is_tested_and_documented_and_every_panel_has_its_place() -> None:
     assert len(RULES) == (PAGES / "alerts.yml").read_text().count("- alert:")
-    for path in (Path(__file__), Path(__file__).parents[2] / "docs" / "monitoring.md"):
+    for path in (Path(__file__), Path(__file__).parents[2] / "docs/operations/monitoring.md"):
         assert set(re.findall(r"Dsdb[A-Z]\w+", path.read_text())) == set(RULES), path
     panels = json.loads((PAGES / "grafana.json").read_text())["panels"]
     assert len({panel["id"] for panel in panels}) == len({str(panel["gridPos"]) for panel in panels}) == len(panels)

@@ -1,6 +1,6 @@
 """Planted faults that the simulation of whole nodes must find: `make mutants`.
 
-Each mutant breaks one rule of docs/architecture/rules.md, or of leases.  A simulation that does not find it does not test that rule.
+Each mutant breaks one rule of docs/internals/rules.md, or of leases.  A simulation that does not find it does not test that rule.
 Each names the faults and clients that show it soon.
 
 Other simulators find these sooner, because they check more of the state or aim at the right moment:

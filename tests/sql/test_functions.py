@@ -26,11 +26,11 @@ from dsdb.sql.types.sql_type import (
 )
 from dsdb.storage.datum import Kind
 
-PAGE = Path(__file__).parents[2] / "docs" / "sql-functions.md"
+PAGE = Path(__file__).parents[2] / "docs/sql/functions.md"
 
 
 def test_the_manual_lists_the_functions_of_the_registry() -> None:
-    assert PAGE.read_text().strip() == page(), "run python -m dsdb.sql.functions.describe > docs/sql-functions.md"
+    assert PAGE.read_text().strip() == page(), "run python -m dsdb.sql.functions.describe > docs/sql/functions.md"
 
 
 def test_every_overload_has_an_implementation() -> None:

@@ -1,4 +1,4 @@
-"""Commits over several ranges at their leaseholders: one test for each of rules 13 to 22 of docs/architecture/rules.md."""
+"""Commits over several ranges at their leaseholders: one test for each of rules 13 to 22 of docs/internals/rules.md."""
 
 import pytest
 import trio

@@ -1,4 +1,4 @@
-"""Evaluates reads, refreshes and commits of one range at its leaseholder.  Rule numbers refer to docs/architecture/rules.md.
+"""Evaluates reads, refreshes and commits of one range at its leaseholder.  Rule numbers refer to docs/internals/rules.md.
 
 Each function runs without a wait, so it is atomic for all other tasks of the store.  It returns a reply or a command to propose, or it asks
 to be called again: with a fresh timestamp (BumpReply), after a latch (`Blocked`), or after foreign intents are cleared (`IntentsMet`).

@@ -1,4 +1,4 @@
-"""Evaluates requests of transactions that flush intents before their commit (rules 27 to 29 of docs/architecture/rules.md).
+"""Evaluates requests of transactions that flush intents before their commit (rules 27 to 29 of docs/internals/rules.md).
 
     begin       creates the PENDING record, under its latch; `intents.stage` commits it, `intents.push` and `intents.end` abort it
     roll_back   overwrites intents that were rolled back to a savepoint, under latches on their keys

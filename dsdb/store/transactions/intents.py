@@ -1,4 +1,4 @@
-"""Evaluates requests about intents and transaction records.  Rule numbers refer to docs/architecture/rules.md.
+"""Evaluates requests about intents and transaction records.  Rule numbers refer to docs/internals/rules.md.
 
     prewrite, query, resolve    intents, under latches on their keys
     stage, push, end, remove    the record of one attempt, under a latch of its own (`record_latch`)

@@ -1,4 +1,4 @@
-"""`make concurrent-lives`: migrations beside writers, readers, dumps, backups and feeds.  docs/testing.md says what is checked.
+"""`make concurrent-lives`: migrations beside writers, readers, dumps, backups and feeds.  docs/internals/testing.md says what is checked.
 
 python -m tests.lives.concurrent --minutes 60 --seed 1               stop at the first life with a fault
 python -m tests.lives.concurrent --release b55d6884 --keep-going     nodes of that commit; list all faults, grouped
