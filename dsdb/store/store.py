@@ -371,7 +371,9 @@ class Store(ReplicaViews, LoopEvents):
         """Create the right side of a split."""
         right = self._splitter.put_right(replica, batch, command)
         was_leader, split_at = replica.is_leader, replica.machine.applied.index
-        self._lock_handover.keep(command.right.range_id, self._lock_handover.locks_from(replica, command.right.start_key))
+        # A follower has no locks, and may already keep those that came with a transfer of the right side.
+        if locks := self._lock_handover.locks_from(replica, command.right.start_key):
+            self._lock_handover.keep(command.right.range_id, locks)
 
         def begin() -> None:
             if right is None:

@@ -2,6 +2,7 @@
 
 import contextlib
 
+import msgspec
 import pytest
 import trio
 
@@ -49,8 +50,39 @@ def test_locks_last_until_their_transaction_ends(changes, end, held_s):
             await act(cluster)
         await trio.sleep(held_s)
         assert await count_locked(cluster) == len(KEYS)
+        # A commit leaves the release to its written range.  Locks behind a split that its gateway does not know yet only expire.
+        lookup = cluster.of(cluster.hosts[GATEWAY]).router.cache.lookup
+        with trio.fail_after(2):
+            while end == "commit" and split in changes and lookup(KEYS[1]) is lookup(KEYS[0]):  # noqa: ASYNC110 (nothing else tells it)
+                await trio.sleep(0.01)
         await getattr(txn, end)()
         assert await count_locked(cluster) == 0
+
+    placed(body)
+
+
+def test_locks_reach_a_store_that_applies_the_split_after_the_transfer_began(monkeypatch):
+    async def body(cluster, _counts):
+        def hold_back(frame):
+            nonlocal is_behind
+            is_behind = is_behind and not frame.locks
+            kept = tuple(envelope for envelope in frame.messages if not is_behind or envelope.range_id != left)
+            receive(msgspec.structs.replace(frame, messages=kept))
+
+        await change(cluster, KEYS, b"old")
+        txn = cluster.begin(GATEWAY)
+        await txn.get_locked(KEYS)
+        store = cluster.of(cluster.hosts[ORACLE]).store
+        left, receive, is_behind = next(store.descriptors_from(KEYS[1])).range_id, store.receive, True
+        monkeypatch.setattr(store, "receive", hold_back)
+        await split(cluster)
+        assert store.descriptor(600) is None
+        await transfer(cluster)
+        with trio.fail_after(3):
+            while not store.holds_lease(600):  # noqa: ASYNC110 (nothing else tells it)
+                await trio.sleep(0.01)
+        assert await count_locked(cluster) == len(KEYS)
+        await txn.rollback()
 
     placed(body)
 
