@@ -211,6 +211,22 @@ def test_a_batch_is_dropped_if_its_range_has_changed_meanwhile(event: str) -> No
     simulate(3, body, config=CONFIG)
 
 
+@pytest.mark.parametrize(("start", "end"), [(0, 10), (2, 5), (5, 35), (30, 50)])
+def test_a_span_is_cleared_alike_wherever_blocks_begin_and_end(start: int, end: int) -> None:
+    async def body(cluster: Cluster) -> None:
+        cluster.store(3).folding.is_on = False
+        leader = await filled(cluster)
+        await trio.sleep(RESTED_S)
+        assert [blocks_on(cluster, number) > 0 for number in (1, 2, 3)] == [True, True, False]
+        await leader.serve(ClearSpanRequest(TABLES, Span(key(start), key(end))))
+        await trio.sleep(1.0)
+        assert blocks_on(cluster, 1) > 0
+        assert len(versions_on(cluster, 1)) == 40 - (min(end, 40) - start)
+        require_alike(cluster)
+
+    simulate(3, body, config=CONFIG)
+
+
 def test_raft_snapshots_bring_blocks_as_they_are() -> None:
     async def body(cluster: Cluster) -> None:
         await filled(cluster)

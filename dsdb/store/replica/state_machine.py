@@ -28,6 +28,7 @@ from dsdb.kv.requests import (
     SplitReply,
 )
 from dsdb.raft.messages import Membership
+from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
@@ -98,7 +99,7 @@ class StateMachine(TxnEffects):
             return bool(command.replaced)
         if isinstance(command, ResolveCommand) and to_merge(self.provisional, command.items):
             return True
-        return isinstance(command, (CollectGarbageCommand, SplitCommand, MergeCommand, RollBackBlockCommand))
+        return isinstance(command, (ClearSpanCommand, CollectGarbageCommand, SplitCommand, MergeCommand, RollBackBlockCommand))
 
     def advance(self, batch: WriteBatch, index: int, term: int, *, size_delta: int = 0, closed: Timestamp = MIN_TIMESTAMP) -> None:
         """Record an entry as applied.  After the last entry of a batch, call `put_applied`."""
@@ -172,7 +173,8 @@ class StateMachine(TxnEffects):
                     return RangeKeyMismatch((self.descriptor,))
                 self._has_cleared = True
                 self.fold_invalidations += 1
-                clear_keys(batch, command.span)
+                maintenance.clear(Blocks(self._engine), batch, command.span)
+                mvcc.clear(batch, command.span)
                 self.intents.clear(command.span)
                 self.provisional.clear(batch, command.span)
                 is_all = command.span.covers(self.descriptor.span)

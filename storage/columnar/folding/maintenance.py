@@ -40,7 +40,7 @@ from dsdb.storage.columnar.blocks.runs import grown_rows_max, zones_of_runs
 from dsdb.storage.columnar.folding.fold import retained
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import EVERYTHING, Span, index_span_of
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import DELTA, SUFFIX_BYTES
 
@@ -147,10 +147,20 @@ def cut(blocks: Blocks, batch: WriteBatch, bound: bytes) -> bool:
     return True
 
 
-def clear(batch: WriteBatch, span: Span) -> None:
-    """Remove all blocks of a span.  No block may cross its bounds (see `cut`)."""
+def clear(blocks: Blocks, batch: WriteBatch, span: Span) -> None:
+    """Remove the rows of a span from all blocks.  Only blocks that cross its bounds are read, so a damaged index can be cleared."""
+    crossing: dict[bytes, tuple[BlockEntry, Content]] = {}
+    for bound in span:
+        index = index_span_of(bound)
+        entry = None if index == EVERYTHING or bound == index.start else blocks.entry_at(bound)
+        if entry is not None and entry.first_key < bound and entry.last_key not in crossing:
+            crossing[entry.last_key] = entry, read_content(blocks.checked(), entry)
     batch.delete_range(BLOCK, span.start, span.end)
     batch.delete_range(INDEX, span.start, span.end)
+    for entry, content in crossing.values():
+        remove_block(batch, entry)
+        for side in (cut_content(content, span.start)[0], cut_content(content, span.end)[1]):
+            write_contents(batch, side, entry.generation + 1, in_pages=entry.allows_pages)
 
 
 def verify(blocks: Blocks, span: Span) -> int:
