@@ -137,6 +137,8 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     """A `DiskState`: why the sender refuses writes, or how little space it has."""
     locks: tuple[tuple[RangeId, tuple[PassedLock, ...]], ...] = ()
     """Ranges whose leases the sender hands to the receiver, with their row locks."""
+    installed: tuple[tuple[RangeId, ReplicaId, int], ...] = ()
+    """Replicas that have taken a Raft snapshot from the sender, with its log index."""
 
 
 class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True):

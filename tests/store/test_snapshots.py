@@ -296,13 +296,16 @@ def test_splits_while_a_follower_is_behind_cost_no_raft_snapshots(behind_s: floa
     simulate(3, body)
 
 
-def test_a_right_side_whose_split_will_never_come_is_sent_at_last() -> None:
+@pytest.mark.parametrize("right_leader", [1, 2])
+def test_a_right_side_whose_split_will_never_come_is_sent_at_last(right_leader: int) -> None:
     async def body(cluster: Cluster) -> None:
         await fill(cluster)
         await cluster.replicate(TABLES, [2, 3])
-        store = await cluster.wait_leaseholder(TABLES)
         cluster.kill(StoreId(3))
         await cluster.call(lambda range_id: SplitRequest(range_id, key(200), RangeId(100)), key(200))
+        await cluster.call(lambda range_id: TransferLeaseRequest(range_id, StoreId(right_leader)), key(200))
+        await cluster.eventually(lambda: cluster.store(right_leader).holds_lease(RangeId(100)))
+        before = sum(wire.snapshots for wire in cluster.wires.values())
         # The log before the split is truncated, so a Raft snapshot of the left side skips the split.
         for number in range(40):
             await cluster.put(key(number), bytes(64 << 10))
@@ -310,7 +313,7 @@ def test_a_right_side_whose_split_will_never_come_is_sent_at_last() -> None:
         began = trio.current_time()
         await cluster.eventually(lambda: cluster.store(3).range_status(RangeId(100)) is not None, timeout_s=30.0)
         assert trio.current_time() - began < 8.0
-        assert cluster.wires[store.identity.store_id].snapshots >= 2
+        assert sum(wire.snapshots for wire in cluster.wires.values()) - before >= 2
 
     simulate(3, body, config=StoreConfig(log_bytes_max=256 << 10))
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from dsdb.env import Clock
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.lock_requests import PassedLock
+from dsdb.raft.messages import ReplicaId
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.leases.disk_health import DiskHealth
 from dsdb.store.store_messages import (
@@ -33,6 +34,7 @@ class _PendingFrame:
         "damaged",
         "grant",
         "inquiries",
+        "installed",
         "locks",
         "missing",
         "removed",
@@ -53,6 +55,7 @@ class _PendingFrame:
         self.damaged: list[DamageNotice] = []
         self.wrong: list[DamageNotice] = []
         self.locks: list[tuple[RangeId, tuple[PassedLock, ...]]] = []
+        self.installed: list[tuple[RangeId, ReplicaId, int]] = []
 
 
 class Outbox:
@@ -147,6 +150,10 @@ class Outbox:
         """Send the row locks of a range to the store that takes over its lease."""
         self._to(to).locks.append((range_id, locks))
 
+    def tell_installed(self, to: StoreId, range_id: RangeId, replica_id: ReplicaId, index: int) -> None:
+        """Tell a store that a third replica has taken a Raft snapshot, and so skips the splits up to its index."""
+        self._to(to).installed.append((range_id, replica_id, index))
+
     def flush(self) -> None:
         """Send a frame to every store for which there is something to send."""
         if not self._messages:
@@ -181,5 +188,6 @@ class Outbox:
                     is_stopping=self.is_stopping,
                     disk=disk,
                     locks=tuple(frame.locks),
+                    installed=tuple(frame.installed),
                 ),
             )

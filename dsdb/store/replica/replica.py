@@ -133,7 +133,7 @@ class Replica(Leaseholder):
         self.split_from: tuple[RangeId, int] | None = None
         """For a replica that a split created here: the left side's range id and the log index of the split."""
         self.snapshots_sent: dict[ReplicaId, int] = {}
-        """Replicas that took a Raft snapshot from this one, with its index.  They apply no earlier entries."""
+        """Replicas that took a Raft snapshot from a leader of this range, with its index.  They apply no earlier entries."""
         self.is_changing = False
         """A change of replicas is in progress."""
         self.requests = 0

@@ -61,7 +61,10 @@ class SnapshotSender:
             self._waiter = None
 
     def receive(self, frame: StoreFrame) -> None:
-        """Handle the notices of missing replicas in a frame."""
+        """Handle the notices of missing replicas and of installed Raft snapshots in a frame."""
+        for range_id, replica_id, index in frame.installed:
+            if (replica := self._replicas.get(range_id)) is not None:
+                replica.snapshots_sent[replica_id] = index
         for notice in frame.missing:
             self._note_missing(frame.sender, notice)
 
@@ -136,7 +139,7 @@ class SnapshotSender:
                     raise TransportError(f"the leader of range {replica.range_id} has changed")
                 index = await self._stream(replica, to, store, as_candidate=as_candidate)
             is_done = True
-            replica.snapshots_sent[to] = index
+            self._note_installed(replica, to, index)
             replica.damaged_peers.pop(to, None)
         except CorruptionError as error:
             self._context.on_unreadable(replica.range_id, error)
@@ -146,6 +149,15 @@ class SnapshotSender:
             replica.raft.report_snapshot(to, is_done)
             if not replica.is_destroyed:
                 self._loop.mark(replica.range_id)
+
+    def _note_installed(self, replica: Replica, to: ReplicaId, index: int) -> None:
+        """Note a finished Raft snapshot, also at the other members: any of them may lead the right side of a split that it has skipped."""
+        replica.snapshots_sent[to] = index
+        # A replica that is being added is no member of earlier right sides.
+        if not replica.is_changing:
+            for member in replica.descriptor.replicas:
+                if member.replica_id not in (to, replica.replica_id):
+                    self._loop.outbox.tell_installed(member.store_id, replica.range_id, to, index)
 
     async def _stream(self, replica: Replica, to: ReplicaId, store: StoreId, *, as_candidate: bool) -> int:
         """Send the engine's current state.  Return its log index.  Raises TransportError."""
