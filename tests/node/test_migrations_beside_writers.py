@@ -4,7 +4,9 @@ import pytest
 import trio
 
 from dsdb.sql.errors import UndefinedTableError
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.txn import KvTransaction
 from tests.node.hosts import simulate
 from tests.node.test_advisory_locks import Background, state_of, two_nodes
 from tests.session.postgres_client import Client, query
@@ -301,12 +303,26 @@ def test_a_reader_keeps_its_snapshot_after_it_has_waited_for_lock_table():
     scenario(body)
 
 
-def test_a_dump_reads_its_snapshot_whenever_it_begins_beside_a_migration():
+def test_a_dump_reads_its_snapshot_whenever_it_begins_beside_a_migration(monkeypatch):
+    async def commit_later(txn, **options):
+        if txn is held:
+            is_fenced.set()
+            await has_begun.wait()
+        return await commit(txn, **options)
+
     async def body(a, b, c, work):
-        for pause_ms in range(0, 100, 4):
+        nonlocal held
+        # The fence stands only for a moment, so the last round holds the commit behind it.
+        for pause_ms in (*range(0, 100, 4), None):
             await b.all(f"BEGIN; {REBUILD}; DROP TABLE old")
-            await work.start("b", b, "COMMIT", pause_s=pause_ms / 1000)
+            held = b.state.transaction.txn if pause_ms is None else None
+            await work.start("b", b, "COMMIT", pause_s=(pause_ms or 0) / 1000)
+            if held is not None:
+                with trio.fail_after(10):
+                    await is_fenced.wait()
             await a.all("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT oid FROM pg_class WHERE relname = 't'")
+            if held is not None:
+                has_begun.set()
             a.state.transaction.journal.close()
             fences.append(bool(a.state.transaction.catalog.fences))
             await a.run("LOCK t IN ACCESS SHARE MODE")
@@ -314,9 +330,53 @@ def test_a_dump_reads_its_snapshot_whenever_it_begins_beside_a_migration():
             await a.run("COMMIT")
             assert await ended(work, 0.2) == [("b", "ok")]
 
-    fences = []
+    fences, held, commit, is_fenced, has_begun = [], None, KvTransaction.commit, trio.Event(), trio.Event()
+    monkeypatch.setattr(KvTransaction, "commit", commit_later)
     scenario(body)
-    assert any(fences), "no snapshot began behind the fence"
+    assert fences[-1], "no snapshot began behind the fence"
+
+
+@pytest.mark.parametrize("is_behind_fence", [False, True])
+def test_a_dump_reads_its_snapshot_if_a_migration_commits_while_it_waits_for_its_timestamp(is_behind_fence, monkeypatch):
+    async def body(a, b, c, work):
+        async def begin_dump():
+            await work.start("a", a, "SELECT oid FROM pg_class WHERE relname = 't'", pause_s=0.1)
+            assert is_waiting.is_set()
+
+        async def check_slowly(execution):
+            if execution.session is not a.state or is_waiting.is_set():
+                return await check(execution)
+            is_waiting.set()
+            await has_committed.wait()
+            await check(execution)
+            return await trio.sleep(0.3)
+
+        async def commit_slowly(txn, **options):
+            if txn is not migration:
+                return await commit(txn, **options)
+            if is_behind_fence:
+                await begin_dump()
+            ts = await commit(txn, **options)
+            has_committed.set()
+            # The dump gets its timestamp before its node knows the new version, and goes on after that.
+            await trio.sleep(0.1)
+            return ts
+
+        await b.all(f"BEGIN; {REBUILD}; DROP TABLE old")
+        await a.run("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        migration, is_waiting, has_committed = b.state.transaction.txn, trio.Event(), trio.Event()
+        check, commit = Execution.check_lease, KvTransaction.commit
+        monkeypatch.setattr(Execution, "check_lease", check_slowly)
+        monkeypatch.setattr(KvTransaction, "commit", commit_slowly)
+        if not is_behind_fence:
+            await begin_dump()
+        await b.run("COMMIT")
+        assert await ended(work) == [("a", "ok")]
+        a.state.transaction.journal.close()
+        await a.run("LOCK t IN ACCESS SHARE MODE")
+        assert await a.value("SELECT count(*) FROM t") == 2
+
+    scenario(body)
 
 
 @pytest.mark.parametrize(

@@ -211,7 +211,7 @@ async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan
         # This version is still held, so it was valid at the read timestamp of the whole transaction.
         if not _needs_no_timestamp(transaction, execution, plan):
             await execution.check_lease()
-        if execution.held.fences and transaction.read_only and not transaction.is_historical:
+        if (execution.held.fences or execution.moves is not None) and transaction.read_only and not transaction.is_historical:
             await _check_is_newest(execution)
         transaction.use_catalog(execution.held)
     if execution.moves is not None:
@@ -239,8 +239,10 @@ async def _check_is_newest(execution: Execution) -> None:
     """
     txn = execution.txn
     if txn.isolation is not Isolation.READ_COMMITTED:
-        past = execution.services.begin(read_ts=await txn.read_timestamp())
-        if await read_version(past) != execution.leased.version:
+        read_ts = await txn.read_timestamp()
+        # The statement may have moved behind a fence, or past the change, while it waited for the timestamp.
+        kept = execution.held if execution.moves is None else version_at(execution.moves, read_ts)
+        if kept.fences and await read_version(execution.services.begin(read_ts=read_ts)) != kept.version:
             raise DeadlineExceededError("the catalogue was changed just before the transaction began")
 
 
