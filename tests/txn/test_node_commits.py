@@ -109,6 +109,8 @@ def test_a_failed_check_in_any_range_leaves_nothing() -> None:
         txn.insert(C, b"twice")
         with pytest.raises(KeyExistsError):
             await txn.commit()
+        # As in SQL, the rollback waits for the release of the locks.
+        await txn.rollback()
         for strength, value in ((LockStrength.SHARE, b"other"), (LockStrength.KEY_SHARE, None)):
             txn = await update(cluster, [A, B], b"new")
             await txn.get_locked([C], strength=strength)
@@ -118,6 +120,7 @@ def test_a_failed_check_in_any_range_leaves_nothing() -> None:
             with pytest.raises(TransactionRetryError):
                 await txn.commit()
             assert not kinds_of(counts() - before, COMMANDS).keys() & {"Stage", "Prewrite"}
+            await txn.rollback()
         assert await cluster.begin().get([A, B]) == [b"old"] * 2
 
     placed(body)
