@@ -73,16 +73,22 @@ nav:
           - The optimiser: internals/optimiser.md
           - Tables: internals/tables.md
           - Transactions: internals/transactions.md
-          - The rules of transactions: internals/rules.md
           - Coordinator: internals/coordinator.md
           - Store: internals/store.md
           - Storage: internals/storage.md
+          - Logical replication: internals/replication.md
+      - The rules of transactions:
+          - Overview: internals/rules.md
+          - Reads and commits: internals/rules-commits.md
+          - Isolation, locks and versions: internals/rules-isolation.md
+          - The catalogue and SQL objects: internals/rules-sql.md
       - Decisions:
           - Overview: decisions/README.md
           - Transactions: decisions/transactions.md
           - Cluster: decisions/cluster.md
           - Storage: decisions/storage.md
           - Queries: decisions/queries.md
+          - SQL and the catalogue: decisions/sql.md
           - Dependencies: decisions/dependencies.md
       - Working on dsdb: internals/contributing.md
       - Testing: internals/testing.md
