@@ -38,13 +38,24 @@ nav:
       - systemd, Docker, Kubernetes: operations/services.md
       - Hosts, HAProxy, PgBouncer: operations/proxies.md
       - All cores: operations/cores.md
-  - Operations:
-      - Running a cluster: operations/README.md
-      - Backups: operations/backups.md
-      - Monitoring: operations/monitoring.md
-      - Console: operations/console.md
-      - Upgrades: operations/upgrades.md
+      - TLS: operations/tls.md
       - Security: operations/security.md
+      - Functions in Python: operations/python-functions.md
+  - Operations:
+      - Overview: operations/README.md
+      - Console: operations/console.md
+      - Shell: operations/shell.md
+      - Monitoring: operations/monitoring.md
+      - Jobs, sessions and locks: operations/jobs.md
+      - Settings: operations/settings.md
+      - Adding and removing nodes: operations/nodes.md
+      - Ranges and placement: operations/ranges.md
+      - Disk and memory: operations/resources.md
+      - Backups: operations/backups.md
+      - Copies of a database: operations/copies.md
+      - Upgrades: operations/upgrades.md
+      - Failures: operations/failures.md
+      - Damaged data: operations/damaged-data.md
   - Reference:
       - Python API: guides/python.md
       - SQL: sql/README.md
