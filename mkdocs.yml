@@ -59,9 +59,20 @@ nav:
   - Reference:
       - Python API: guides/python.md
       - SQL: sql/README.md
+      - Queries, writes and cursors: sql/queries.md
+      - Transactions and isolation: sql/transactions.md
+      - Locks: sql/locks.md
+      - Notifications: sql/notifications.md
+      - Reads of the past: sql/past.md
+      - Tables: sql/tables.md
+      - Indexes: sql/indexes.md
+      - Schema changes: sql/schema-changes.md
+      - Query plans: sql/plans.md
+      - Types: sql/types.md
       - dsdb's own statements: sql/statements.md
       - Functions and operators: sql/functions.md
       - Routines and triggers: sql/routines.md
+      - Functions in Python: sql/python.md
       - Your own aggregates and operators: sql/aggregates.md
       - Collations: sql/collations.md
       - Large objects: sql/large-objects.md
@@ -73,6 +84,7 @@ nav:
       - Partitions: sql/partitions.md
       - Extensions: sql/extensions.md
       - System tables: sql/system-tables.md
+      - Smaller differences: sql/differences.md
       - Absent from dsdb: sql/absent.md
       - Benchmarks: benchmarks.md
       - Limits: limits.md

@@ -1,6 +1,6 @@
 """Limits of statement texts, tables and rows.
 
-docs/sql/README.md lists them by `limit_lines`, and a test tries each.
+docs/limits.md lists them by `limit_lines`, and a test tries each.
 
 Not here: the memory of a query (`execute.engine`), the size of a transaction (`dsdb.txn.limits`), and of a message
 (`dsdb.protocol.frames`).
@@ -57,7 +57,7 @@ LIMITS = (
 
 
 def limit_lines() -> list[str]:
-    """Return the lines of the table in docs/sql/README.md."""
+    """Return the lines of the table in docs/limits.md."""
     lines = ["| of | at most | beyond it |", "|---|---|---|"]
     return lines + [f"| {limit.what} | {_shown(limit)} | `{limit.sqlstate}` |" for limit in LIMITS]
 

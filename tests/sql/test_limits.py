@@ -26,7 +26,7 @@ from dsdb.sql.resources import limits
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.types.sql_type import TEXT
 
-DOCS = Path(__file__).parents[2] / "docs" / "sql/README.md"
+DOCS = Path(__file__).parents[2] / "docs" / "limits.md"
 
 
 def plan(text: str) -> None:

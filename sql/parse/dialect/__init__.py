@@ -12,7 +12,7 @@ Invariants:
 - Every token counts: a production never skips a token that it does not know, and takes each clause once.
 - Names are in lower case unless they were quoted.
 - Names, literals, parameters and calls carry the offsets of their token, counted from 0.
-- Each form that PostgreSQL lacks has the comment "Lenient", and is listed in docs/sql/README.md.
+- Each form that PostgreSQL lacks has the comment "Lenient", and is listed in docs/sql/queries.md.
 """
 
 import sqlglot.parser
