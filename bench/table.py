@@ -25,6 +25,8 @@ PRODUCT = ("dsdb", "sql", "storage")
 """Folders whose uncommitted changes mark a commit as changed."""
 OTHER_COMMIT = re.compile(r"(?<![\w.,])(?=\d*[a-f]|\d{7})[0-9a-f]{7,40}\b")
 """The name of a commit, which `--against` makes a peer."""
+GOAL = re.compile(r" \(goal [^)]*\)|[,;] goal [^;]*|^goal [^;]*(?:; )?")
+"""A goal with its separator.  It may have commas, and ends at a semicolon."""
 
 
 class Figure(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,11 +91,17 @@ def without_commits(compared: str) -> str:
     return ", ".join(part for part in compared.split(", ") if not OTHER_COMMIT.search(part))
 
 
+def without_goals(compared: str) -> str:
+    """Leave out the goals, which also serve only the developers."""
+    return GOAL.sub("", compared)
+
+
 def markdown(figures: dict[str, Figure]) -> str:
     """Return the table."""
     lines = ["|module|measured|dsdb|compared with|measured at|Python|cores|", "|---|---|--:|---|---|---|--:|"]
     for name, one in sorted(figures.items(), key=lambda named: named[1].module != HEADLINE):
-        lines.append(f"|{one.module}|{name}|{one.value}|{without_commits(one.compared)}|{one.commit}|{one.python}|{one.cores}|")
+        compared = without_goals(without_commits(one.compared))
+        lines.append(f"|{one.module}|{name}|{one.value}|{compared}|{one.commit}|{one.python}|{one.cores}|")
     return "\n".join(lines)
 
 
