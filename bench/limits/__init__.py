@@ -1,1 +1,1 @@
-"""The benchmarks of docs/limits.md.  Each is a command that rewrites its own table there: `nodes`, `oracle`, `coordinator`, `catalogue`."""
+"""The benchmarks of docs/internals/scale.md.  Each command rewrites its own table there: `nodes`, `oracle`, `coordinator`, `catalogue`."""

@@ -1,4 +1,4 @@
-"""Prints the table of a benchmark, and keeps it in docs/limits.md."""
+"""Prints the table of a benchmark, and keeps it in docs/internals/scale.md."""
 
 from collections.abc import Mapping
 
@@ -6,7 +6,7 @@ import click
 
 from bench.table import ROOT, with_table
 
-PAGE = ROOT / "docs" / "limits.md"
+PAGE = ROOT / "docs" / "internals" / "scale.md"
 
 Column = dict[str, str]
 """What was measured → its figure."""

@@ -6,8 +6,8 @@
     failover     the pause after the oracle's node is killed
 
 The number of round trips is the difference of the two latencies, divided by that of the links.  So the time for work and syncs drops out.
-A run without options rewrites the tables under "Slow links" in docs/limits.md.  It needs what `tests.faults.namespaces` needs, and a TUN
-device.
+A run without options rewrites the tables under "Slow links" in docs/internals/scale.md.  It needs what `tests.faults.namespaces` needs,
+and a TUN device.
 """
 
 import os
@@ -19,15 +19,14 @@ from pathlib import Path
 
 import click
 
+from bench.limits.page import PAGE
 from bench.links import operations, round_trips
 from bench.links.cluster import NODES, FarCluster
 from bench.links.round_trips import CONNECT, Latencies
 from bench.links.statements import KINDS, LAYOUTS, READ_COMMITTED, SERIALIZABLE, Kind
-from bench.table import ROOT
 from tests.faults import namespaces
 from tests.faults.delay_line import TUN
 
-PAGE = ROOT / "docs" / "limits.md"
 PARTS = ("statements", "leases", "data", "failover")
 LINKS_MS = (2.0, 30.0)
 

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.table import PAGE, keep, markdown, read_figures, with_table, without_commits
+from bench.limits import page
+from bench.table import PAGE, keep, markdown, read_figures, with_table, without_commits, without_goals
 
 
 def test_the_page_has_the_latest_figures() -> None:
@@ -31,6 +32,26 @@ def test_a_new_figure_replaces_the_earlier_one(tmp_path: Path) -> None:
 )
 def test_the_page_compares_with_no_other_commit(compared: str, shown: str) -> None:
     assert without_commits(compared) == shown
+
+
+@pytest.mark.parametrize(
+    ("compared", "shown"),
+    [
+        ("at most 13.2× (django: Exists), goal 6×, at most 15×", "at most 13.2× (django: Exists)"),
+        ("goal 1%, 1536 MiB", ""),
+        ("goal 0.8; 0 refused, 2 lease changes", "0 refused, 2 lease changes"),
+        ("PostgreSQL 0.7 ms; goal 50 ms", "PostgreSQL 0.7 ms"),
+        ("14.0× a local call (goal 3×)", "14.0× a local call"),
+    ],
+)
+def test_the_page_shows_no_goal(compared: str, shown: str) -> None:
+    assert without_goals(compared) == shown
+    assert "goal" not in markdown(read_figures())
+
+
+@pytest.mark.parametrize("name", ["oracle", "coordinator", "catalogue", "nodes", "links, statements", "links, operations"])
+def test_the_page_of_scale_has_a_place_for_each_table(name: str) -> None:
+    assert "new table" in with_table(page.PAGE.read_text(), "new table", (f"<!-- {name}: begin -->", f"<!-- {name}: end -->"))
 
 
 def test_a_page_without_markers_is_an_error() -> None:

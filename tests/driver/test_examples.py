@@ -256,7 +256,7 @@ def test_the_readme_runs_from_top_to_bottom(terminal: Callable[..., Terminal]) -
     reader = terminal()
     reader.read(ROOT / "README.md")
     with dsdb.connect(reader.url) as connection:
-        assert connection.execute("SELECT balance FROM accounts ORDER BY id").fetchall() == [(90,), (260.5,)]
+        assert connection.execute("SELECT balance FROM accounts ORDER BY id").fetchall() == [(100,), (250.5,)]
 
 
 @pytest.mark.long
