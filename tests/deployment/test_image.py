@@ -52,6 +52,11 @@ def files_in(package: Path) -> set[str]:
     return {os.path.relpath(Path(folder, name), package) for folder, _, names in walk for name in names if "__pycache__" not in folder}
 
 
+def missing_from(package: Path) -> set[str]:
+    """Return the files that an installed package lacks."""
+    return {name for name in files_in(ROOT / "dsdb") - files_in(package) if not name.endswith(".md")}
+
+
 def test_the_image_gets_every_file_of_the_package(tmp_path: Path) -> None:
     assert files_in(copy_as_docker(tmp_path) / "dsdb") == files_in(ROOT / "dsdb")
 
@@ -61,7 +66,7 @@ def test_the_copied_files_install_and_start_a_node_without_system_time_zones(tmp
     project, installed = copy_as_docker(tmp_path / "image"), tmp_path / "installed"
     options = ["--quiet", "--no-deps", "--no-index", "--no-build-isolation", "--no-compile"]
     subprocess.run([sys.executable, "-m", "pip", "install", *options, "--target", installed, project], check=True)
-    assert {name for name in files_in(ROOT / "dsdb") - files_in(installed / "dsdb") if not name.endswith(".md")} == set()
+    assert missing_from(installed / "dsdb") == set()
     assert any(name.startswith("tzdata") for name in tomllib.loads((project / "pyproject.toml").read_text())["project"]["dependencies"])
     shutil.rmtree(project)
 

@@ -21,7 +21,7 @@ import string
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pandas
@@ -32,7 +32,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 import dsdb
 from dsdb.cli.main import main
-from dsdb.cli.processes import NodeProcess
+from dsdb.cli.processes import LAUNCHER, NodeProcess
 from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
 
 ROOT = Path(__file__).parents[2]
@@ -96,6 +96,10 @@ FILES = {
 class Terminal:
     """Runs blocks in one directory, with nodes in place of those that the examples name by their ports."""
 
+    launcher: Sequence[str] = LAUNCHER
+    programs = Path(sys.executable).parent
+    """The folder of the `python` that shell commands run."""
+
     def __init__(self, node: NodeProcess | None = None) -> None:
         self._nodes: dict[str, NodeProcess] = {} if node is None else {"7432": node}
         self._started: list[NodeProcess] = []
@@ -140,6 +144,11 @@ class Terminal:
         """Return the URL for commands that name no node."""
         return f"dsdb://{self._nodes['7432'].address}/defaultdb"
 
+    def call(self, words: Sequence[str], text: str | None = None) -> tuple[int, str]:
+        """Run `dsdb` with an input, and return its exit code and output."""
+        result = CliRunner().invoke(main, words, input=text, env={"DSDB_CERTS_DIR": None})
+        return result.exit_code, result.output
+
     def close(self) -> None:
         """Stop the nodes that the blocks have started."""
         for node in reversed(self._started):
@@ -167,7 +176,7 @@ class Terminal:
         if words[:1] == ["export"]:
             self._variables |= dict(self._reachable(word).split("=", 1) for word in words[1:])
         elif words and words[0] in PROGRAMS:
-            folders = [Path(sys.executable).parent, *([] if words[0] == "python" else [find_programs()]), os.environ["PATH"]]
+            folders = [self.programs, *([] if words[0] == "python" else [find_programs()]), os.environ["PATH"]]
             environment = {**os.environ, **self._variables, "PATH": os.pathsep.join(map(str, folders))}
             command = ["bash", "-o", "pipefail", "-c", self._reachable(line)]
             done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
@@ -178,8 +187,8 @@ class Terminal:
 
     def _kill(self, port: str) -> None:
         deadline = time.monotonic() + PATIENCE_S
-        while (result := CliRunner().invoke(main, ["node", "upgrade-check", "--url", self.url])).exit_code:
-            assert time.monotonic() < deadline, result.output
+        while (result := self.call(["node", "upgrade-check", "--url", self.url]))[0]:
+            assert time.monotonic() < deadline, result[1]
             time.sleep(0.5)
         self._nodes[port].kill()
 
@@ -196,9 +205,9 @@ class Terminal:
             self._client(*map(self._reachable, words[1:]), *(("--url", self.url) if takes_url else ()))
 
     def _client(self, *words: str, text: str | None = None) -> None:
-        result = CliRunner().invoke(main, words, input=text, env={"DSDB_CERTS_DIR": None})
-        assert result.exit_code == 0, f"{words}: {result.output}"
-        self.output.write(result.output)
+        code, output = self.call(words, text)
+        assert code == 0, f"{words}: {output}"
+        self.output.write(output)
 
     def _start(self, options: dict[str, str]) -> None:
         """Start a node on free ports."""
@@ -210,7 +219,8 @@ class Terminal:
             options.pop(address, None)
         join = [self._reachable(options.pop("--join"))] if "--join" in options else []
         store = Path(options.pop("--store", "dsdb-data"))
-        node = NodeProcess(store, join=join, http=True, options=[word for option in options.items() for word in option])
+        words = [word for option in options.items() for word in option]
+        node = NodeProcess(store, join=join, http=True, launcher=self.launcher, options=words)
         self._started.append(node)
         self._nodes[port] = node.start()
 
