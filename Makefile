@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications bench everyday migrations crash damage chaos chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications figures bench everyday migrations crash damage chaos chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -65,11 +65,19 @@ oldest: $(VENV)/.installed-uv $(VENV)/.installed-clients
 	$(BIN)/python -m uv pip install --quiet --python $(OLDEST) --editable '.[dev]'
 	$(OLDEST)/bin/python -m pytest --numprocesses $(or $(WORKERS),3) -m "not long" $(TESTS)
 
+# make packages [SOURCES="wheel sdist git image"] [PYTHONS="3.11 3.14"]: install into fresh environments, and run the tutorial with each
+packages: $(VENV)/.installed-uv
+	$(BIN)/python -m tests.deployment.packages $(SOURCES) $(addprefix --python ,$(PYTHONS))
+
 # make sqlalchemy-suite [TESTS="-k Reflection"]: SQLAlchemy's own tests of dialects
 sqlalchemy-suite: $(STAMP)
 	$(BIN)/python -m tests.sqlalchemy.suite $(TESTS)
 
-# make bench [PEERS=etcd,postgres,galera,…] [WORK=read,insert,bank,…,ddl] [CLIENTS=1,16,64] [SECONDS=3] [TURNS=3] [SCALE=1] [AGAINST=commit] [BUSY=2]: dsdb beside its peers
+# make figures: measure all figures of docs/benchmarks.md and the README; about 45 minutes on a quiet machine, and it resumes
+figures: $(VENV)/.installed-bench
+	$(BIN)/python -m bench.figures
+
+# make bench [PEERS=etcd,postgres,galera,…] [WORK=read,insert,bank,…] [CLIENTS=1,16,64] [SECONDS=3] [TURNS=3] [SCALE=1] [AGAINST=commit] [BUSY=2]: dsdb beside its peers
 bench: $(VENV)/.installed-bench
 	$(BIN)/python -m bench --install $(if $(PEERS),--peers $(PEERS)) $(if $(WORK),--work $(WORK)) $(if $(CLIENTS),--clients $(CLIENTS)) \
 		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SCALE),--scale $(SCALE)) \

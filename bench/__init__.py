@@ -1,17 +1,14 @@
-"""Benchmarks.  `make bench` compares dsdb with other databases; each of the other modules below answers one question.
+"""Benchmarks.  Each module's docstring gives its method.
 
-__main__ ─▶ run ─▶ sides/*                   start the servers, load the tables
+figures ─▶ its STEPS ─▶ table, plots          `make figures`: docs/benchmarks.md and the README's figures
+limits, links, ranges, large_table           docs/internals/scale.md
+
+__main__ ─▶ run ─▶ sides/*                   `make bench`: start dsdb and other databases, load the tables
              ├──▶ workloads ▸ turns ▸ clients     slices by turns: A B C, A B C, …
              ├──▶ starting                        start to first answer, import, idle servers
-             └──▶ results ▸ report ▸ table        medians, ratios, and the table in docs/benchmarks.md
+             └──▶ results ▸ report                medians and ratios
 
-tpch, lineitem, planning, mixed, heavy       analytical queries, scans, planning; effects on other statements
-first_runs                                   statements that no cache knows, beside another commit
-ingest, folding, backups                     bulk load; folding into columnar blocks; backup and restore
-disk                                         how soon the disk of dropped and deleted rows is free
-large_table                                  one table of 50,000,000 rows, from its load to DROP
-queue                                        a table of jobs, while its history grows
-scale_out, tpcc                              what more nodes add under four loads; TPC-C beside PostgreSQL
-failover, join, ranges                       nodes that die or join, very many ranges
-lag, tls                                     event-loop lag under full load; the cost of TLS
+ledger, heavy, lag, scans, search            what statements cost, and how long they hold the event loop
+folding, join, vectors                       what folding and a new node cost others; the recall of the vector index
+tpcds                                        whether the queries of TPC-DS give DuckDB's answers
 """

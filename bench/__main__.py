@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from bench.run import DDL, SIDES, WORK, WORK_GROUPS, Options, install_peers, run_benchmarks
+from bench.run import SIDES, WORK, WORK_GROUPS, Options, install_peers, run_benchmarks
 from bench.sides.port import end_servers_on_sigterm
 
 _PEERS = tuple(name for name in SIDES if name != "dsdb")
@@ -38,12 +38,10 @@ def _counts(_: click.Context, __: click.Parameter, text: str) -> tuple[int, ...]
 @click.option(
     "--peers", callback=_names(_PEERS, {}), default=",".join(_PEERS), show_default=True, help="Databases to compare with, or none."
 )
-@click.option(
-    "--work", callback=_names((*WORK, DDL), WORK_GROUPS), default=",".join(WORK), show_default=True, help=f"What to run; also {DDL}."
-)
+@click.option("--work", callback=_names(WORK, WORK_GROUPS), default=",".join(WORK), show_default=True, help="What to run.")
 @click.option("--clients", callback=_counts, default="", help="Numbers of clients, a process each.  [default: 1,16,64; bank: 16]")
 @click.option("--seconds", type=click.FloatRange(min=0.1), default=3.0, show_default=True, help="Length of a slice.")
-@click.option("--turns", type=click.IntRange(min=1), default=3, show_default=True, help="Slices of each contender; 3 or more for figures.")
+@click.option("--turns", type=click.IntRange(min=1), default=3, show_default=True, help="Slices of each contender.")
 @click.option("--scale", type=click.FloatRange(min=0.001, max=100), default=1.0, show_default=True, help="Share of the usual rows.")
 @click.option("--idle-seconds", type=click.FloatRange(min=1), default=20.0, show_default=True, help="Length of the idle measurement.")
 @click.option(

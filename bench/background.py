@@ -7,7 +7,7 @@ Clients read and update single rows of a table on three nodes, at a steady pace.
     join     a fourth node receives its share of the replicas, most of them of a second table
 
 Each job's p99 is divided by that of the seconds before the first job.  The goal is at most P99_TIMES; the exit code is 1 if it is missed.
-`bench.join` measures a join with gigabytes, and `bench.ddl` an index beside PostgreSQL's.
+`bench.join` measures a join with gigabytes.
 """
 
 import sys

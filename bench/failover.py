@@ -184,7 +184,7 @@ def main(kills: int, nodes: int, ranges: int, rows: int, clients: int, rate: flo
     click.echo(f"  healed after {healed:.1f} s in the median, {max(times):.1f} s at most, {dead_after} s of it `dead_after`")
     click.echo(f"  {len(expected):,} acknowledged rows, {lost} lost")
     click.echo(f"  {other_load(before, read_machine(), time.monotonic() - begun)}")
-    if kills >= KEPT_KILLS_MIN:
+    if kills >= KEPT_KILLS_MIN and not lost:
         keep("node killed, writes pause", f"{pause:.2f} s", f"goal {PAUSE_MEDIAN_S_MAX:g} s")
         keep("node killed, replicas back", f"{healed:.1f} s")
     missed = missed_goals(found, lost)

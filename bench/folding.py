@@ -24,7 +24,6 @@ from bench.machine import memory_mib, other_load, read_machine
 from bench.rows import BULK_ROWS
 from bench.sides.dsdb_cluster import NODES, DsdbSide
 from bench.sides.port import ClientSpec, Contender, end_servers_on_sigterm
-from bench.table import keep
 from bench.tpch_data import LINEITEM_ROWS, batches_of, generated
 from bench.tpch_queries import TABLES
 from bench.workloads import Workload
@@ -43,8 +42,6 @@ WAIT_S = 70.0
 FILL_ATTEMPTS = 5
 UPDATED_AT_ONCE = 20_000
 """Rows per update.  After a larger one, folding starts too late for the slices."""
-KEPT_ROWS_MIN = 300_000
-"""Figures of fewer rows do not go into the table."""
 
 
 class Slices:
@@ -168,8 +165,6 @@ def measure(side: DsdbSide, connection: Connection, rows: int, clients: int, sec
     click.echo(f"  inserts with folding ÷ without: {rate:.2f}")
     click.echo(f"  stored in ranges ÷ Arrow: {stored / arrow_bytes:.2f}; files of RocksDB, with logs and deleted rows: {ratio:.2f}")
     click.echo(f"  memory {max(memory):.0f} MiB a node; loop lag p99 {max(lags)[0]:.1f} ms, worst {max(lag[1] for lag in lags):.1f} ms")
-    if rows >= KEPT_ROWS_MIN and rate:
-        keep("inserts beside folding", f"{rate:.2f}× the rate", f"goal {RATE_RATIO_MIN:g}×")
     if rate < RATE_RATIO_MIN:
         missed.append(f"{rate:.2f} of the rate is below {RATE_RATIO_MIN}")
     if ratio > DISK_RATIO_MAX:

@@ -31,7 +31,6 @@ from bench.lag import LAG_P99, LEASE_CHANGES, read_metrics
 from bench.machine import MachineState, other_load, read_machine
 from bench.paced import Mix, PacedClients, Tally, random_values
 from bench.sides.port import end_servers_on_sigterm
-from bench.table import keep
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from dsdb.driver.connection import Connection
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
@@ -53,8 +52,6 @@ BURST_TIMES = 1.25
 """Tolerance for one second's rate, as a second can begin and end within a chunk."""
 SENT, TAKEN = "dsdb_store_snapshot_bytes_sent", "dsdb_store_snapshot_bytes_received"
 TABLE = "loaded"
-KEPT_BYTES_MIN = 1_900_000_000
-"""Figures of smaller tables do not go into the table of docs/benchmarks.md."""
 
 
 class JoinResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -299,8 +296,6 @@ def measure(
     )
     for failure in tally.failures[:5]:
         click.echo(f"    {failure.ended - served.at:.1f} s: {failure.what}")
-    if mix.rows * ROW_BYTES >= KEPT_BYTES_MIN and joined.spread_s is not None:
-        keep("4th node joins, 2 GB", f"{joined.spread_s:.0f} s", f"p99 {p99_meanwhile / max(p99_before, 0.01):.1f}×, goal {P99_TIMES:g}×")
     missed = []
     if joined.spread_s is None:
         missed.append(f"replicas are not within {SPREAD_PART:.0%} of their mean: {joined.replicas}")

@@ -32,7 +32,6 @@ from bench.results import quantile
 from bench.rows import BULK_ROWS, KV_ROWS, LOAD_ROWS, WIDE_ROWS
 from bench.sides.dsdb_cluster import DsdbSide, read_leaseholders
 from bench.sides.port import ClientSpec, Contender, end_servers_on_sigterm
-from bench.table import keep
 from bench.workloads import Workload
 from dsdb.cli.processes import NodeProcess
 
@@ -180,8 +179,6 @@ def main(seconds: float, names: tuple[str, ...], scale: float, directory: Path) 
         side.close()
         shutil.rmtree(scratch, ignore_errors=True)
     _say(result, seconds)
-    if scale == 1 and seconds >= WINDOW_S and not names:
-        keep("loop lag p99, full load", f"{max(result.p99_ms.values()):.0f} ms", f"goal {LAG_P99_MS_MAX:.0f} ms")
     missed = missed_goals(result)
     for text in missed:
         click.echo(f"missed: {text}")

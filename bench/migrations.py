@@ -165,7 +165,7 @@ def measure(urls: Mapping[str, str], pids: Sequence[int], tables: int, parts: Se
 @click.option("--against", metavar="COMMIT", help="Also compare with the nodes of another commit.")
 @click.option("--no-postgres", is_flag=True, help="Leave out PostgreSQL.")
 def main(tables: tuple[int, ...], only: tuple[str, ...], against: str | None, no_postgres: bool) -> None:
-    """Measure migrations and the tools that read a schema.  A run without options keeps its figures."""
+    """Measure migrations and the tools that read a schema.  A run with only `--tables 100` keeps its figures."""
     end_servers_on_sigterm()
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
@@ -185,7 +185,7 @@ def main(tables: tuple[int, ...], only: tuple[str, ...], against: str | None, no
             for found in measure(urls, clusters[0].servers(), count, only or list(PARTS)):
                 name, value, compared = found.figure(smallest.setdefault(found.part, found))
                 click.echo(f"{name}: {value}; {compared}; the nodes' processor time: {found.processor_s:.2f} s")
-                if tables == SIZES and not only and not no_postgres:
+                if tables == SIZES[:1] and not only and not no_postgres:
                     keep(name, value, compared)
 
 

@@ -25,9 +25,9 @@ from typing import TypeVar
 import click
 
 import dsdb
+from bench.limits.page import show
 from bench.machine import memory_mib, other_load, read_machine
 from bench.sides.port import end_servers_on_sigterm
-from bench.table import keep
 from dsdb.cli.processes import ProcessCluster
 from dsdb.driver.connection import Connection
 
@@ -37,7 +37,7 @@ FEW, RESTARTED_FEW = 10, 100
 BATCH = 500
 """Rows or split points per statement."""
 KEPT_RANGES_MIN = 10_000
-"""Figures of fewer ranges do not go into the table."""
+"""Figures of fewer ranges do not go into docs/internals/scale.md."""
 STILL_S = 5.0
 SETTLE_S = 20.0
 """From the last statement until nodes count as idle: by then background work has ended."""
@@ -201,17 +201,15 @@ def measure(few: Side, many: Side, *, statements: int, turns: int, idle_s: float
     percent, mib = idle([few, many], idle_s)[many.name]
     if percent > IDLE_PERCENT_MAX or mib > IDLE_MIB_MAX:
         missed.append(f"an idle node takes {percent:.2f} % of a core and {mib:.0f} MiB; at most {IDLE_PERCENT_MAX} and {IDLE_MIB_MAX:.0f}")
-    if many.ranges >= KEPT_RANGES_MIN:
-        keep(f"idle node, {many.name}", f"{percent:.1f}% core, {mib:.0f} MiB", f"goal {IDLE_PERCENT_MAX:g}%, {IDLE_MIB_MAX:.0f} MiB")
     few.split(RESTARTED_FEW)
     few.name = f"{RESTARTED_FEW} ranges"
     for side, limit_s in ((few, RESTART_FEW_S_MAX), (many, RESTART_S_MAX)):
         first_s, all_s = side.restart()
-        if side.ranges >= KEPT_RANGES_MIN:
-            keep(f"restart, {side.name}", f"{first_s:.1f} s", f"goal {limit_s:.0f} s")
         click.echo(f"  restart with {side.name}: first answer after {first_s:.1f} s, all rows read after {all_s:.1f} s")
         if first_s > limit_s:
             missed.append(f"the first answer of {side.name} came after {first_s:.1f} s; at most {limit_s:.0f}")
+    column = {"idle node": f"{percent:.1f}% of a core, {mib:.0f} MiB", "restart of all nodes, to the first answer": f"{first_s:.1f} s"}
+    show("ranges", {many.name: column}, is_kept=many.ranges >= KEPT_RANGES_MIN)
     return missed
 
 

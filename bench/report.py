@@ -1,6 +1,6 @@
-"""Results as text for the screen, and as figures for the table in docs/benchmarks.md."""
+"""Results as text for the screen."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from bench.results import IdleResult, Ratio, SliceResult, Summary, ratios, summarise
 from bench.workloads import TRANSFERS
@@ -22,21 +22,6 @@ def idle_text(result: IdleResult) -> str:
         f"    {result.contender:<26} {result.cpu_percent:>6.2f} % of a core   {result.resident_mib:.0f} MiB resident, "
         f"{result.proportional_mib:.0f} MiB with shared pages counted once, in {result.processes} processes"
     )
-
-
-def figures(results: Sequence[SliceResult]) -> Iterator[tuple[str, str, str]]:
-    """Yield name, rate, and ratios to peers for each of dsdb's contenders.  Of a peer with several contenders the first one counts."""
-    for found in summarise(results):
-        if not found.is_dsdb:
-            continue
-        peers: dict[str, Ratio] = {}
-        for ratio in ratios(results):
-            if ratio.dsdb == found.contender:
-                peers.setdefault(ratio.peer.partition(",")[0], ratio)
-        clients = f"{results[0].clients} client{'s' if results[0].clients > 1 else ''}"
-        variant = found.contender.removeprefix("dsdb")
-        compared = [f"{ratio.median:.2g}× {peer}" + (f" (CPU {ratio.cpu:.2g})" if ratio.cpu else "") for peer, ratio in peers.items()]
-        yield f"{results[0].workload}, {clients}{variant}", _rate(found), ", ".join(compared)
 
 
 def _details(found: Summary) -> str:

@@ -12,10 +12,8 @@ from pathlib import Path
 import msgspec
 
 from bench import bank
-from bench.ddl import measure_ddl
 from bench.machine import busy_processes, filesystem_of
-from bench.report import figures, idle_text, screen_text
-from bench.results import SliceResult
+from bench.report import idle_text, screen_text
 from bench.rows import BULK_ROWS, KV_ROWS, WIDE_ROWS
 from bench.sides.dsdb_cluster import DsdbSide
 from bench.sides.duckdb_file import DuckdbSide
@@ -25,7 +23,6 @@ from bench.sides.port import Side, SideMissing
 from bench.sides.postgres import PostgresSide
 from bench.sides.sqlite_file import SqliteSide
 from bench.starting import measure_idle, measure_imports, measure_starts
-from bench.table import keep
 from bench.turns import take_turns
 from bench.workloads import workloads
 
@@ -39,9 +36,6 @@ SIDES: dict[str, Callable[..., Side]] = {
 }
 OTHER_WORK = ("start", "import", "idle")
 WORK = ("read", "insert", "bulk", "fetch-arrow", "fetch-pandas", *bank.ACCOUNTS, *OTHER_WORK)
-DDL = "ddl"
-"""Schema changes.  They take minutes, so they run only if they are chosen, and only on the sides of DDL_SIDES."""
-DDL_SIDES = ("dsdb", "postgres")
 WORK_GROUPS = {"bank": tuple(bank.ACCOUNTS)}
 """Names for several workloads."""
 PACKAGES = {
@@ -50,8 +44,6 @@ PACKAGES = {
     "galera": ("mariadbd", ("mariadb-server", "galera-4", "rsync")),
 }
 """Peer → (a program that exists if it is installed, its Debian packages)."""
-KEPT_TURNS_MIN = 3
-"""Figures of fewer turns do not go into the table."""
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
@@ -111,9 +103,8 @@ def run_benchmarks(options: Options, say: Callable[[str], None] = print) -> None
 def _start_sides(options: Options, directory: Path, stack: ExitStack, say: Callable[[str], None]) -> list[Side]:
     sides: list[Side] = []
     kv_rows, wide_rows = _scaled(options)
-    chosen = [name for name in options.sides if options.work != (DDL,) or name in DDL_SIDES]
-    makers = {name: SIDES[name] for name in chosen}
-    if options.against is not None and options.work != (DDL,):
+    makers = {name: SIDES[name] for name in options.sides}
+    if options.against is not None:
         makers[options.against] = partial(DsdbSide, commit=options.against)
     for name, make in makers.items():
         side = make(directory, kv_rows=kv_rows, wide_rows=wide_rows)
@@ -149,15 +140,8 @@ def _run_turns(options: Options, sides: Sequence[Side], say: Callable[[str], Non
             results = take_turns(workload, contenders, turns=options.turns, seconds=options.seconds, say=say)
             if results:
                 say(screen_text(results))
-            _keep(options, results)
             for side in there:
                 side.check(name)
-
-
-def _keep(options: Options, results: Sequence[SliceResult]) -> None:
-    if options.scale == 1 and not options.busy and options.turns >= KEPT_TURNS_MIN:
-        for name, rate, compared in figures(results):
-            keep(name, rate, compared)
 
 
 def _prepare(sides: Sequence[Side], workload: str, say: Callable[[str], None]) -> list[Side]:
@@ -176,9 +160,6 @@ def _prepare(sides: Sequence[Side], workload: str, say: Callable[[str], None]) -
 
 
 def _run_others(options: Options, sides: Sequence[Side], say: Callable[[str], None]) -> None:
-    if DDL in options.work:
-        say(f"\n{DDL}")
-        measure_ddl(sides, scale=options.scale, say=say)
     if "idle" in options.work:
         say(f"\nidle, {options.idle_s:g} s")
         for idle in measure_idle(sides, seconds=options.idle_s):

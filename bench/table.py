@@ -1,9 +1,9 @@
-"""The table in docs/benchmarks.md: `python -m bench.table` rewrites it from the latest figure of each benchmark.
+"""The stored figures, and the pages that show them.  `python -m bench.table` rewrites the pages without measuring.
 
-    benchmark ── keep("read, 16 clients", "5,914/s") ──▶ bench/figures.json ── python -m bench.table ──▶ docs/benchmarks.md
+    benchmark ── keep("pgbench, 1 client", "165/s") ──▶ bench/figures.json ──▶ docs/benchmarks.md, README.md
 
 A benchmark keeps its figures after a run of the usual size, so a quick try does not replace them.  A figure replaces the earlier one with
-the same name; a new name goes to the end, and the headline's figures come first.  To drop a figure, delete it from the file.
+the same name.  `make figures` replaces them all.
 """
 
 import os
@@ -20,7 +20,22 @@ ROOT = Path(__file__).parent.parent
 FIGURES = ROOT / "bench" / "figures.json"
 PAGE = ROOT / "docs" / "benchmarks.md"
 BEGIN, END = "<!-- figures: begin -->", "<!-- figures: end -->"
-HEADLINE = "bench.everyday"
+README = ROOT / "README.md"
+FIGURES_VARIABLE = "BENCH_FIGURES"
+"""Names another file for `keep`."""
+HEADLINES = {
+    "ORM operations with parameters, 1 client": "operations of Django and SQLAlchemy",
+    "pgbench -S, 1 client": "`pgbench -S`, 1 client",
+    "pgbench, 1 client": "`pgbench`, 1 client",
+    "TPC-C, 2 warehouses, 8 clients": "TPC-C, 2 warehouses, 8 clients",
+    "TPC-H scale 1, 22 queries": "TPC-H at scale 1, 22 queries",
+    "node killed, writes pause": "pause of writes when a node is killed",
+}
+"""The README's figures, with their names there."""
+SCALE_OUT, LATENCY = "bench.scale_out", "bench.latency"
+PLOTS = {SCALE_OUT: ("rate-nodes.svg", "Projected rate against nodes"), LATENCY: ("latency-rows.svg", "Latency against rows")}
+"""Module → the file beside the page, and its description."""
+PROJECTED = re.compile(r"projected rate of (\d+) nodes, (.+)")
 PRODUCT = ("dsdb", "sql", "storage")
 """Folders whose uncommitted changes mark a commit as changed."""
 OTHER_COMMIT = re.compile(r"(?<![\w.,])(?=\d*[a-f]|\d{7})[0-9a-f]{7,40}\b")
@@ -55,8 +70,14 @@ def read_figures(path: Path = FIGURES) -> dict[str, Figure]:
     return msgspec.json.decode(path.read_bytes(), type=dict[str, Figure])
 
 
-def keep(name: str, value: str, compared: str = "", path: Path = FIGURES) -> None:
+def write_figures(figures: dict[str, Figure], path: Path) -> None:
+    """Replace all figures of a file."""
+    path.write_bytes(msgspec.json.format(msgspec.json.encode(figures), indent=2) + b"\n")
+
+
+def keep(name: str, value: str, compared: str = "", path: Path | None = None) -> None:
     """Store a figure in place of the earlier one with the same name."""
+    path = path or Path(os.environ.get(FIGURES_VARIABLE, FIGURES))
     figures = read_figures(path)
     figures[name] = Figure(
         module=_module(),
@@ -66,7 +87,7 @@ def keep(name: str, value: str, compared: str = "", path: Path = FIGURES) -> Non
         python=platform.python_version(),
         cores=os.cpu_count() or 0,
     )
-    path.write_bytes(msgspec.json.format(msgspec.json.encode(figures), indent=2) + b"\n")
+    write_figures(figures, path)
 
 
 def _module() -> str:
@@ -96,13 +117,56 @@ def without_goals(compared: str) -> str:
     return GOAL.sub("", compared)
 
 
+def number_in(text: str) -> float:
+    """Return the first number of a text."""
+    return float(re.findall(r"\d[\d,]*(?:\.\d+)?", text)[0].replace(",", ""))
+
+
 def markdown(figures: dict[str, Figure]) -> str:
-    """Return the table."""
-    lines = ["|module|measured|dsdb|compared with|measured at|Python|cores|", "|---|---|--:|---|---|---|--:|"]
-    for name, one in sorted(figures.items(), key=lambda named: named[1].module != HEADLINE):
-        compared = without_goals(without_commits(one.compared))
-        lines.append(f"|{one.module}|{name}|{one.value}|{compared}|{one.commit}|{one.python}|{one.cores}|")
-    return "\n".join(lines)
+    """Return a table of figures."""
+    rows = [f"| {name} | {one.value} | {without_goals(without_commits(one.compared))} |" for name, one in figures.items()]
+    return "\n".join(["| | dsdb | compared with |", "|---|--:|---|", *rows])
+
+
+def origin(figures: dict[str, Figure]) -> str:
+    """Say where figures were measured."""
+    places = dict.fromkeys(f"commit {one.commit} (Python {one.python}, {one.cores} cores)" for one in figures.values())
+    return f"Measured at {' and '.join(places)}."
+
+
+def modules_of(page: str) -> list[str]:
+    """Return the benchmarks for which the page has markers."""
+    return re.findall(r"<!-- (\w+\.[\w.]+): begin -->", page)
+
+
+def page_with(text: str, figures: dict[str, Figure]) -> str:
+    """Return the page of benchmarks with these figures.  Each table names its commits, unless all have the same."""
+    is_uniform = len({(one.commit, one.python, one.cores) for one in figures.values()}) == 1
+    for module in modules_of(text):
+        own = {name: one for name, one in figures.items() if one.module == module}
+        parts = [markdown(own), *([] if is_uniform else [origin(own)])] if own else ["Not measured yet."]
+        if module in PLOTS and (PAGE.parent / PLOTS[module][0]).exists():
+            parts.insert(0, "![{1}]({0})".format(*PLOTS[module]))
+        text = with_table(text, "\n\n".join(parts), (f"<!-- {module}: begin -->", f"<!-- {module}: end -->"))
+    return with_table(text, origin(figures) if is_uniform else "The figures are of several commits, which each table names.")
+
+
+def readme_with(text: str, figures: dict[str, Figure]) -> str:
+    """Return the README with the headline figures, and the range of the projections."""
+    rates: dict[int, list[float]] = {}
+    for name, one in figures.items():
+        if found := PROJECTED.fullmatch(name):
+            rates.setdefault(int(found[1]), []).append(number_in(one.value))
+    spans = {nodes: " to ".join(f"{rate:.1f}" for rate in sorted({min(found), max(found)})) for nodes, found in sorted(rates.items())}
+    served = " and ".join(f"{span} times on {nodes} nodes" for nodes, span in spans.items())
+    projection = f"With a machine for each node, the rate of one node is [projected](docs/benchmarks.md#more-nodes) to grow {served}."
+    return with_table(text, f"{markdown({label: figures[name] for name, label in HEADLINES.items()})}\n\n{projection}")
+
+
+def write_pages(figures: dict[str, Figure]) -> None:
+    """Rewrite the page of benchmarks and the README."""
+    PAGE.write_text(page_with(PAGE.read_text(), figures))
+    README.write_text(readme_with(README.read_text(), figures))
 
 
 def with_table(text: str, table: str, markers: tuple[str, str] = (BEGIN, END)) -> str:
@@ -116,8 +180,8 @@ def with_table(text: str, table: str, markers: tuple[str, str] = (BEGIN, END)) -
 
 @click.command()
 def main() -> None:
-    """Rewrite the table in docs/benchmarks.md."""
-    PAGE.write_text(with_table(PAGE.read_text(), markdown(read_figures())))
+    """Rewrite the pages from the stored figures."""
+    write_pages(read_figures())
 
 
 if __name__ == "__main__":

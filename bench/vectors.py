@@ -25,7 +25,6 @@ from psycopg.adapt import Dumper
 from bench.machine import other_load, read_machine
 from bench.sides.port import end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
-from bench.table import keep
 from dsdb.cli.processes import ProcessCluster
 
 RECALL_MIN, RATIO_MAX = 0.95, 5.0
@@ -114,7 +113,7 @@ def _processor_ms(pids: Sequence[int], connection: Connection, queries: Matrix) 
     return (read_machine().tree_cpu_s(pids) - before) * 1e3 / len(queries)
 
 
-def _compare(ours: Connection, theirs: Connection, pids: Sequence[int], rows: Matrix, queries: Matrix, *, is_usual: bool) -> bool:
+def _compare(ours: Connection, theirs: Connection, pids: Sequence[int], rows: Matrix, queries: Matrix) -> bool:
     """Print the figures, and return whether the index reaches its goal.  pids: of dsdb's nodes."""
     truth, sides = _truth(rows, queries, np.arange(len(rows))), (ours, theirs)
     click.echo(f"dsdb: the first search takes {_measure([ours], SEARCH, queries[:1], truth)[0].ms:.0f} ms")
@@ -139,8 +138,6 @@ def _compare(ours: Connection, theirs: Connection, pids: Sequence[int], rows: Ma
     for name, (own, other) in found.items():
         compared = f"{own.ms / other.ms:.1f}× pgvector ({other})"
         click.echo(f"{name}: {own}; {compared}")
-        if is_usual:
-            keep(f"{NEAREST} nearest of {len(rows):,} vectors, {name}", str(own), compared)
     own, other = found["by the index"]
     return own.recall >= RECALL_MIN and own.ms <= RATIO_MAX * other.ms
 
@@ -171,7 +168,7 @@ def main(file: Path, programs: Path | None, postgres_data: Path | None, count: i
         time.sleep(SETTLE_S)
         before, begun = read_machine(), time.monotonic()
         pids = [node.pid for node in cluster.nodes]
-        is_reached = _compare(ours, theirs, pids, rows, queries, is_usual=nodes == 3 and count == USUAL_ROWS)
+        is_reached = _compare(ours, theirs, pids, rows, queries)
         click.echo(f"  {other_load(before, read_machine(), time.monotonic() - begun)}")
     sys.exit(0 if is_reached else 1)
 

@@ -14,7 +14,6 @@ from bench import rows
 from bench.clients import FAILURES_IN_A_ROW_MAX, SliceOrder, run_slice
 from bench.lag import LagResult, missed_goals
 from bench.machine import MachineState, OtherLoad, ProcessTimes, filesystem_of, memory_mib, other_load, read_machine
-from bench.report import figures
 from bench.results import SliceResult, ratios, summarise
 from bench.workloads import Argument
 
@@ -58,11 +57,6 @@ def test_ratios_are_taken_within_a_turn_so_that_noise_hits_both_sides() -> None:
 def test_a_turn_without_a_result_of_one_side_is_left_out() -> None:
     (found,) = ratios([line("dsdb", 0, 1000), line("etcd", 0, 500), line("dsdb", 1, 7000)])
     assert found.median == found.highest == 2.0
-
-
-def test_a_row_of_the_table_has_one_ratio_for_each_peer() -> None:
-    lines = [line("dsdb, oracle here", 0, 1000), line("etcd, at the leader", 0, 500), line("etcd, at a follower", 0, 250)]
-    assert list(figures(lines)) == [("read, 1 client, oracle here", "1,000/s", "2× etcd (CPU 1)")]
 
 
 def test_cpu_time_of_an_ended_child_counts_once_and_only_for_its_parent() -> None:

@@ -1,16 +1,29 @@
-"""The table in docs/benchmarks.md is as `python -m bench.table` writes it."""
+"""The figures in docs/benchmarks.md and the README are as `python -m bench.table` writes them."""
 
 from pathlib import Path
 
 import pytest
 
 from bench.limits import page
-from bench.table import PAGE, keep, markdown, read_figures, with_table, without_commits, without_goals
+from bench.table import (
+    PAGE,
+    README,
+    keep,
+    markdown,
+    modules_of,
+    page_with,
+    read_figures,
+    readme_with,
+    with_table,
+    without_commits,
+    without_goals,
+)
 
 
 def test_the_page_has_the_latest_figures() -> None:
-    text = PAGE.read_text()
-    assert with_table(text, markdown(read_figures())) == text, "run `python -m bench.table`"
+    text, readme, figures = PAGE.read_text(), README.read_text(), read_figures()
+    assert (page_with(text, figures), readme_with(readme, figures)) == (text, readme), "run `python -m bench.table`"
+    assert {one.module for one in figures.values()} <= set(modules_of(text))
 
 
 def test_a_new_figure_replaces_the_earlier_one(tmp_path: Path) -> None:
@@ -49,7 +62,7 @@ def test_the_page_shows_no_goal(compared: str, shown: str) -> None:
     assert "goal" not in markdown(read_figures())
 
 
-@pytest.mark.parametrize("name", ["oracle", "coordinator", "catalogue", "nodes", "links, statements", "links, operations"])
+@pytest.mark.parametrize("name", ["oracle", "coordinator", "catalogue", "nodes", "ranges", "links, statements", "links, operations"])
 def test_the_page_of_scale_has_a_place_for_each_table(name: str) -> None:
     assert "new table" in with_table(page.PAGE.read_text(), "new table", (f"<!-- {name}: begin -->", f"<!-- {name}: end -->"))
 

@@ -149,7 +149,7 @@ def main(nodes: int, seconds: float, pause_limit: float, think: float) -> None:
         ]
         visitors.stop()
         click.echo(migrate(source, target).rstrip())
-    if seconds >= KEPT_SECONDS_MIN and (nodes, think) == (3, THINK_S):
+    if seconds >= KEPT_SECONDS_MIN and (nodes, think) == (3, THINK_S) and not any(lost for _, lost in results):
         pauses = " and ".join(f"{pause_s:.1f} s" for pause_s, _ in results)
         keep("pause of a Django site that moves in, and back", pauses, f"goal {PAUSE_LIMIT_S:g} s")
     sys.exit(1 if any(lost or pause_s >= pause_limit for pause_s, lost in results) else 0)
