@@ -48,7 +48,7 @@ def uv(*arguments: str | Path) -> None:
 
 def requirements(sources: Sequence[str], scratch: Path) -> dict[str, str]:
     """Build what the sources need, and return what to install for each."""
-    found = {"git": f"git+{ROOT.as_uri()}@HEAD"}
+    found = {"git": f"git+{ROOT.as_uri()}"}
     if "image" in sources:
         found["image"] = f"{copy_as_docker(scratch / 'image')}[postgres]"
     if {"wheel", "sdist"} & set(sources):
