@@ -4,7 +4,7 @@ Large values, such as plans of statements that list many keys, are evicted befor
 """
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 V = TypeVar("V")
 
@@ -46,6 +46,11 @@ class SizedCache(Generic[V]):
         self.size += size
         if size > self._bytes_max // LARGE_PART:
             self._large[key] = size
+
+    def drop_where(self, is_useless: Callable[[Any], bool]) -> None:
+        """Remove the values whose keys satisfy a condition."""
+        for key in list(filter(is_useless, self._values)):
+            self._drop(key)
 
     def _drop(self, key: object) -> None:
         if self._values.pop(key, None) is not None:

@@ -15,7 +15,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES, virtual_schema
 from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.resources.sized_cache import SizedCache
+from dsdb.sql.execute.context.catalog_cache import CatalogCache
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import array_of
 from tests.sql.conformance import LocalDatabase
@@ -156,6 +156,22 @@ def test_a_join_with_a_list_of_oids_reads_each_row_once() -> None:
     run(scenario)
 
 
+def test_the_rows_of_dropped_databases_are_not_kept() -> None:
+    async def scenario(client: Client) -> None:
+        query, sizes, visitor = "SELECT count(*) FROM pg_class", set(), Client(client.database)
+        await client.rows(query)
+        for _ in range(3):
+            await client.rows("CREATE DATABASE scratch")
+            visitor.session = SessionState(database="scratch")
+            await visitor.rows(query)
+            sizes.add(client.database.services.catalog_rows.size)
+            await client.rows("DROP DATABASE scratch")
+        assert len(sizes) == 1
+        assert await client.made_by(query) == 0
+
+    run(scenario)
+
+
 def test_a_schema_change_renews_only_the_rows_of_its_table() -> None:
     async def scenario(client: Client) -> None:
         await client.create_tables()
@@ -203,7 +219,7 @@ def test_kept_rows_equal_new_ones_after_each_change() -> None:
         for change in CHANGES:
             await client.script(change)
             kept = await client.all_rows()
-            cache, services.catalog_rows = services.catalog_rows, SizedCache(bytes_max=0, entries_max=1)
+            cache, services.catalog_rows = services.catalog_rows, CatalogCache(bytes_max=0, entries_max=1)
             assert kept == await client.all_rows() != before, change
             before, services.catalog_rows = kept, cache
 

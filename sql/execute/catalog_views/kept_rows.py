@@ -188,4 +188,5 @@ class KeptTable:
     def _keep(self, oid: int | None, context: object, part: _Part) -> None:
         size = PART_BYTES + len(part.rows) * len(self._table.columns) * VALUE_BYTES
         with _keeping:
+            self._cache.note_database(self._shown.database_id, self._catalog)
             self._cache.keep((self._table.table_id, self._shown.database_id, oid, context), part, size)

@@ -34,6 +34,7 @@ from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.connection.transaction_ids import TransactionIds
 from dsdb.sql.execute.connection.trigger_queue import StatementQueue
 from dsdb.sql.execute.connection.waiting_batches import WaitingBatches
+from dsdb.sql.execute.context.catalog_cache import CatalogCache
 from dsdb.sql.execute.context.catalog_source import CatalogSource
 from dsdb.sql.execute.engine.python_pool import WorkerPool
 from dsdb.sql.execute.engine.query_engine import QueryEngine
@@ -67,9 +68,6 @@ LOCKED_ROWS_MAX = 100_000
 """Rows that one statement may lock one by one: with KEY SHARE or SKIP LOCKED, or for its constraints."""
 BODIES_MAX = 1_024
 BODIES_BYTES_MAX = 64 << 20
-CATALOG_PARTS_MAX = 500_000
-CATALOG_BYTES_MAX = 256 << 20
-"""Limits for the kept rows of pg_catalog and information_schema."""
 REPLAY_WAIT_S = 5.0
 """Longest wait of a replay for a lock.  The client has not asked for it, and may itself be what the holder waits for."""
 
@@ -190,9 +188,9 @@ class Services:
         self.temporary_schemas = LiveSchemas()
 
     @cached_property
-    def catalog_rows(self) -> SizedCache[Any]:
+    def catalog_rows(self) -> CatalogCache:
         """The kept rows of pg_catalog and information_schema (`catalog_views.kept_rows`)."""
-        return SizedCache(bytes_max=CATALOG_BYTES_MAX, entries_max=CATALOG_PARTS_MAX)
+        return CatalogCache()
 
     @cached_property
     def python(self) -> WorkerPool:
