@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications figures bench everyday migrations crash damage chaos chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications figures bench everyday migrations crash damage chaos soak chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -119,6 +119,11 @@ chaos: $(STAMP)
 	$(BIN)/python -m tests.faults.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(NODES),--nodes $(NODES)) \
 		$(if $(NETWORK),--network $(NETWORK)) $(if $(ELASTIC),--elastic) $(if $(TLS),--tls) $(if $(PICTURE),--picture $(PICTURE)) \
 		$(if $(ISOLATION),--isolation $(ISOLATION))
+
+# make soak [MINUTES=120] [SEED=1]: six nodes are upgraded and run all kinds of work under faults; needs root
+soak: MINUTES = 120
+soak: $(STAMP)
+	$(BIN)/python -m tests.faults.soak --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 
 # make chain [ROUNDS=2] [SEED=1] [RATE=100]: PostgreSQL ▸ three nodes ▸ PostgreSQL under pgbench, while each of the five is killed in turn
 chain: $(STAMP)

@@ -34,7 +34,7 @@ from tests.checkers import bank, listappend, register, sets
 from tests.checkers.history import Anomaly, History, explain
 from tests.faults import chaos_clients, namespaces
 from tests.faults.chaos_clients import Banker, Client, Collector, ListAppender, RegisterUser, SharedRecorder
-from tests.faults.chaos_cluster import START_S, ChaosCluster
+from tests.faults.chaos_cluster import LAUNCHER, START_S, ChaosCluster
 from tests.faults.elastic import Administrator
 from tests.faults.namespaces import NamespaceNetwork
 from tests.faults.node_main import Hurts, hurt, lose_unsynced
@@ -83,6 +83,8 @@ class Chaos:
         is_elastic: bool = False,
         has_tls: bool = False,
         isolation: str = "serializable",
+        launcher: Sequence[str] = LAUNCHER,
+        options: Sequence[str] = (),
     ) -> None:
         self.levels = chaos_clients.ISOLATIONS[isolation]
         self.chance = random.Random(seed)
@@ -104,7 +106,7 @@ class Chaos:
         """Places in `nodes` of the nodes that have a fault now."""
         self._lock = threading.Lock()
         self._splits = 100
-        self.cluster = ChaosCluster(directory, network, has_tls=has_tls)
+        self.cluster = ChaosCluster(directory, network, has_tls=has_tls, launcher=launcher, options=options)
         self.nodes = self.cluster.nodes
         self.tenants = Tenants(lambda: self.cluster.url, seed)
         self.administrator = (

@@ -11,6 +11,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -43,7 +44,16 @@ class Said(NamedTuple):
 class ChaosCluster:
     """The nodes of the cluster.  Each starts only on request."""
 
-    def __init__(self, directory: Path, network: ProxyNetwork | NamespaceNetwork, *, has_tls: bool = False) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        network: ProxyNetwork | NamespaceNetwork,
+        *,
+        has_tls: bool = False,
+        launcher: Sequence[str] = LAUNCHER,
+        options: Sequence[str] = (),
+    ) -> None:
+        self._launcher, self._options = launcher, options
         self.directory = directory
         self.network = network
         self.certs_dir = directory / "certs" if has_tls else None
@@ -85,8 +95,8 @@ class ChaosCluster:
             listen=site.listen,
             advertise=site.advertise,
             join=[self._reached[at] for at in self.present[-JOINED_MAX:]],
-            launcher=(*site.launcher, *LAUNCHER),
-            options=options,
+            launcher=(*site.launcher, *self._launcher),
+            options=(*options, *self._options),
         )
         node.start(patience_s=START_S)
         self.network.name(number, node.node_id, node.address)
