@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.dialect.expressions import OTHER_LEVEL, level_of
 from dsdb.sql.parse.dialect.nodes import SPELLING, SYMBOLS, Spelling, symbol_of
 
@@ -31,7 +31,7 @@ class Operation(NamedTuple):
 
 
 def operation_of(node: exp.Expr) -> Operation:
-    """Return the operands of a spelled operator.  Raises SqlSyntaxError if PostgreSQL would group a lenient reading in another way."""
+    """Return the operands of a spelled operator.  Raises SqlError if PostgreSQL would group a lenient reading in another way."""
     spelling = SPELLING.of(node)
     is_negated = isinstance(node, exp.Not) and not spelling.is_prefix
     core = node.this if is_negated else node
@@ -52,9 +52,9 @@ def operation_of(node: exp.Expr) -> Operation:
     return Operation(left, right)
 
 
-def _needs_parentheses(spelling: Spelling) -> SqlSyntaxError:
+def _needs_parentheses(spelling: Spelling) -> FeatureNotSupportedError:
     hint = f"Add parentheses, or write OPERATOR({spelling.symbol})."
-    return SqlSyntaxError(f"the operands of {spelling.symbol} are ambiguous beside other operators", hint=hint)
+    return FeatureNotSupportedError(f"the operands of {spelling.symbol} are ambiguous beside other operators", hint=hint)
 
 
 def implied_symbols(node: exp.Expr) -> tuple[str, ...]:

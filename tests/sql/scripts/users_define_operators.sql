@@ -132,7 +132,7 @@ SELECT 1
 # Unlike in PostgreSQL, these need parentheses beside other operators, and other types keep their lenient meaning.
 SELECT 'a' == 'A' || 'b';
 ---
-42601 the operands of == are ambiguous beside other operators
+0A000 the operands of == are ambiguous beside other operators
 hint: Add parentheses, or write OPERATOR(==).
 
 SELECT 1 == 1, -2 =~ 1, 3 !=-3, ! false;
