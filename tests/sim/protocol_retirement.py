@@ -80,7 +80,9 @@ class Retirement:
         self._chance = random.Random(f"retirement {simulation.seed}")
         self._leaving = self._hosts[0]
         self._declared = trio.Event()
-        """Set when a replica of the system range applies the write that declares `_leaving` decommissioned."""
+        """Set when the first replica of the system range applies a write that declares `_leaving` decommissioned."""
+        self._declarations: set[bytes] = set()
+        """The attempts that have declared any node decommissioned.  A late or restarted replica applies them again, which is no news."""
         self._changed: list[RangeDescriptor] = []
         """The descriptors that leaders have applied since `_leaving` was declared decommissioned."""
         self._removed = trio.Event()
@@ -350,8 +352,10 @@ class Retirement:
     def _on_commit(self, original: Any) -> Any:
         def wrapped(machine: StateMachine, batch: Any, term: int, command: Any, done: int) -> Any:
             result, size = original(machine, batch, term, command, done)
-            if size and (system_key("node", self._leaving.node_id), _DECOMMISSIONED) in zip(command.keys, command.values):
-                self._declared.set()
+            if size and _DECOMMISSIONED in command.values and command.attempt not in self._declarations:
+                self._declarations.add(command.attempt)
+                if (system_key("node", self._leaving.node_id), _DECOMMISSIONED) in zip(command.keys, command.values):
+                    self._declared.set()
             return result, size
 
         return wrapped
