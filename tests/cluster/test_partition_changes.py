@@ -4,7 +4,7 @@ import contextlib
 import itertools
 import threading
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
 
 import psycopg
@@ -36,10 +36,22 @@ def sessions(cluster: ProcessCluster, mode: str) -> Iterator[list[Connection]]:
         yield found
 
 
+@contextlib.contextmanager
+def breaking(barrier: threading.Barrier) -> Iterator[None]:
+    """End the other threads' waits if this one fails."""
+    try:
+        yield
+    except BaseException:
+        barrier.abort()
+        raise
+
+
 @pytest.mark.parametrize("mode", ["strict", "postgres"])
 def test_rows_stay_within_their_bounds(cluster: ProcessCluster, mode: str) -> None:
     written, starts = list[tuple[int, int]](), threading.Barrier(3, timeout=120)
+    detached: dict[int, list[Any]] = {}
 
+    @breaking(starts)
     def write(session: Connection, first: int) -> None:
         for key in range(ROUNDS):
             starts.wait()
@@ -51,8 +63,8 @@ def test_rows_stay_within_their_bounds(cluster: ProcessCluster, mode: str) -> No
                         session.execute(f"INSERT INTO {target} VALUES (%s, %s)", (own, number * 2 + first))
                     written.append((own, number * 2 + first))
 
-    with sessions(cluster, mode) as (changer, *writers), ThreadPoolExecutor() as pool:
-        running, detached = [pool.submit(write, each, number) for number, each in enumerate(writers)], {}
+    @breaking(starts)
+    def change(changer: Connection) -> None:
         for key in range(ROUNDS):
             changer.execute(f"CREATE TABLE loose_{key} (id int NOT NULL, k int NOT NULL)")
             new = f"ALTER TABLE t ATTACH PARTITION loose_{key}" if key % 2 else f"CREATE TABLE t_{key} PARTITION OF t"
@@ -63,11 +75,28 @@ def test_rows_stay_within_their_bounds(cluster: ProcessCluster, mode: str) -> No
                 if key % 4 == 3:
                     changer.execute(f"ALTER TABLE t DETACH PARTITION loose_{key}")
                     detached[key] = changer.execute(f"SELECT k, id FROM loose_{key} ORDER BY id").fetchall()
-        for each in running:
+
+    with sessions(cluster, mode) as (changer, *writers), ThreadPoolExecutor() as pool:
+        running = [pool.submit(change, changer), *[pool.submit(write, each, number) for number, each in enumerate(writers)]]
+        for each in sorted(running, key=lambda each: isinstance(each.exception(), threading.BrokenBarrierError)):
             each.result()
         assert detached == {key: changer.execute(f"SELECT k, id FROM loose_{key} ORDER BY id").fetchall() for key in detached}
         by_key = [row for key in range(-ROUNDS, ROUNDS) for row in changer.execute("SELECT * FROM t WHERE k = %s", (key,))]
         assert sorted([*by_key, *itertools.chain(*detached.values())]) == sorted(written)
+
+
+@pytest.mark.parametrize("change", ["ALTER TABLE t DETACH PARTITION one", "DROP TABLE one"])
+def test_a_writer_reaches_a_partition_whose_removal_waits_for_it(cluster: ProcessCluster, change: str) -> None:
+    with ThreadPoolExecutor() as pool, sessions(cluster, "postgres") as (changer, writer, watcher):
+        changer.execute("CREATE TABLE one PARTITION OF t FOR VALUES IN (1)")
+        writer.execute("BEGIN; INSERT INTO t VALUES (2, 1)")
+        changing = pool.submit(changer.execute, f"BEGIN; {change}; COMMIT")
+        waits = "SELECT 1 FROM pg_locks WHERE relation = 't'::regclass AND NOT granted"
+        while not changing.done() and not watcher.execute(waits).fetchall():
+            wait([changing], timeout=0.02)
+        writer.execute("INSERT INTO t VALUES (1, 1); COMMIT")
+        changing.result()
+        assert changer.execute("SELECT * FROM t").fetchall() == [(2, 1)]
 
 
 @pytest.mark.parametrize("target", ["t", "rest"])

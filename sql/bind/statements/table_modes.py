@@ -66,6 +66,9 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
             for table in (*names.catalog.tables(names.database_id), *names.catalog.views(names.database_id)):
                 if (table.schema_id or table.database_id) in ids:
                     yield table, LockMode.ACCESS_EXCLUSIVE
+        case DropObjects(tag="DROP TABLE"):
+            for table in filter(None, [_table_of(name.parts, names) for name in bound.names]):
+                yield from [(each, LockMode.ACCESS_EXCLUSIVE) for each in (*names.catalog.ancestors(table.table_id)[:1], table)]
         case TruncateStatement(cascade=True):
             rest, seen = [each for name in bound.tables if (each := _table_of(name, names)) is not None], set[int]()
             while rest:

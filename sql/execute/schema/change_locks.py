@@ -168,6 +168,14 @@ class JobLocks:
 
 async def take(locks: Sequence[Lock], execution: Execution) -> None:
     """Take the locks of a schema change, which must not hold the catalogue.  Raises the errors of a wait for a lock."""
+    # A writer locks a table before the partition that its row goes to, so the other order would deadlock with it.
+    tables = dict.fromkeys([lock.target.number for lock in locks if lock.target.kind is TargetKind.TABLE])
+    levels = {number: sum(each.table_id in tables for each in execution.catalog.ancestors(number)) for number in tables}
+    for level in sorted({0, *levels.values()}):
+        await _take_together([lock for lock in locks if levels.get(lock.target.number, 0) == level], execution)
+
+
+async def _take_together(locks: Sequence[Lock], execution: Execution) -> None:
     on_tables = [lock for lock in locks if lock.target.kind is TargetKind.TABLE]
     if execution.is_in_block and not execution.is_alone:
         # Writers need not queue behind a change that waits for pg_dump.
