@@ -39,6 +39,7 @@ from dsdb.sql.ports.transactions import (
     Transaction,
     TransactionRetryError,
 )
+from dsdb.storage.errors import DiskFullError
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 
@@ -256,6 +257,8 @@ class NodeLease:
             self._failures += 1
             self._unreachable = str(error) if isinstance(error, CannotConnectNowError) else UNKNOWN_LEASE
             raise CannotConnectNowError(self._unreachable) from error
+        except DiskFullError as error:
+            raise CannotConnectNowError("the node's disk is full, so it cannot record the new version of the cluster") from error
         self._has_renewed = True
 
     async def _renew(self, spent_s: float) -> None:
