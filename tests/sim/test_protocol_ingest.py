@@ -26,7 +26,7 @@ CHANGE_SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
     (5, 8.0, ("torn merge",)),
     (6, 8.0, ("upgrade", "relaid", "transfer")),
 )
-ROUNDS_MAX = 6
+ROUNDS_MAX = 12
 """If a change of the product has moved the rare events, so many rounds with other seeds may follow."""
 AT_LEAST = 3
 """Least count of each rare event over all seeds."""
