@@ -32,6 +32,8 @@ RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING: dict[str, str] = {}
 """Scripts that need a feature which dsdb lacks, with the feature."""
+DATABASE_OPTIONS = {"synapse_chat": "LOCALE 'C' TEMPLATE template0"}
+"""What a program's manual asks of its database."""
 WITH_POSTGRES_MODE = frozenset(
     {
         "activerecord_schema",
@@ -42,6 +44,7 @@ WITH_POSTGRES_MODE = frozenset(
         "pgbench_default",
         "pgloader_sqlite",
         "pgmq_messages",
+        "synapse_chat",
     }
 )
 """Scripts with concurrent clients that repeat no transaction.  On dsdb, their databases get isolation_mode = 'postgres'."""
@@ -82,7 +85,7 @@ def run_script(name: str, python: Path, server: str, *others: str, programs: Seq
     server, others: URLs of nodes, without a database.  programs: further folders for its PATH.
     """
     with psycopg.connect(f"{server}/postgres", autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
+        connection.execute(f"CREATE DATABASE {name} {DATABASE_OPTIONS.get(name, '')}")
         if name in WITH_POSTGRES_MODE and connection.execute("SELECT 1 FROM pg_settings WHERE name = 'isolation_mode'").fetchall():
             connection.execute(f"ALTER DATABASE {name} SET isolation_mode = 'postgres'")
     path = os.pathsep.join([str(python.parent), str(find_programs()), *map(str, programs), os.environ["PATH"]])
