@@ -167,17 +167,13 @@ sim: $(STAMP)
 	$(BIN)/python -m tests.sim.protocol_sim --seed $(or $(SEED),1) $(if $(SECONDS),--seconds $(SECONDS))
 	$(BIN)/python -m tests.sim.node_sim --seed $(or $(SEED),1) $(if $(SECONDS),--seconds $(SECONDS))
 
-# make sim-many [MINUTES=5] [SEED=1]: seed after seed, so many minutes per simulator
+# make sim-many [MINUTES=5] [SEED=1]: seed after seed, so many minutes for each of these; it goes on after a failure
+SIMULATORS := raft_sim protocol_sim "protocol_sim --elastic" "protocol_sim --ingests" "protocol_sim --elastic --ingests" \
+	"protocol_sim --add retiring" "protocol_sim --add retiring,single" "protocol_sim --add lag" \
+	node_sim "node_sim --hosts 6" advisory_sim exclusion_sim migration_sim publication_sim
 sim-many: $(STAMP)
-	$(BIN)/python -m tests.sim.raft_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
-	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
-	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --elastic
-	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --ingests
-	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --elastic --ingests
-	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --add retiring
-	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --add retiring,single
-	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --add lag
-	$(BIN)/python -m tests.sim.node_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
+	code=0; for simulator in $(SIMULATORS); do echo "== $$simulator"; \
+		$(BIN)/python -m tests.sim.$$simulator --search $(MINUTES) $(if $(SEED),--seed $(SEED)) || code=1; done; exit $$code
 
 # make model [HISTORIES=12000 | MINUTES=5] [RULES=each]: see tests/model/README.md
 model: $(STAMP)

@@ -1,6 +1,6 @@
 """Advisory locks and LOCK TABLE in the simulation of whole nodes, with its faults, and with outages that outlast a lease on locks.
 
-    python -m tests.sim.advisory_sim FIRST_SEED LAST_SEED
+    python -m tests.sim.advisory_sim --seed N [--search MINUTES]
 
 Invariants:
 - No two sessions that are alive believe that they hold conflicting advisory locks, unless the clock of one's node stands still.
@@ -10,8 +10,6 @@ Invariants:
 """
 
 import itertools
-import logging
-import sys
 from collections import Counter
 
 import trio
@@ -20,7 +18,7 @@ from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.lock_rows import read_leases, read_queues
 from tests.checkers.history import Violation
-from tests.sim import node_sim
+from tests.sim import feature_search, node_sim
 from tests.sim.advisory_sessions import LockSession, open_session
 from tests.sim.node_clients import Model
 from tests.sim.node_faults import Faults
@@ -186,9 +184,4 @@ def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, .
 
 
 if __name__ == "__main__":
-    logging.disable(logging.CRITICAL)
-    seen: Counter[str] = Counter()
-    for number in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
-        print("seed", number, flush=True)
-        simulate(number, seen)
-    print({name: count for name, count in sorted(seen.items()) if not name.startswith(("rare", "txn", "store"))})
+    feature_search.main("advisory_sim", simulate)

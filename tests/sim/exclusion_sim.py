@@ -1,6 +1,6 @@
 """Bookings under EXCLUDE constraints, at all levels in both modes, under the faults and outages of `advisory_sim` (rule 56).
 
-    python -m tests.sim.exclusion_sim FIRST_SEED LAST_SEED
+    python -m tests.sim.exclusion_sim --seed N [--search MINUTES]
 
 One table checks at once, one at COMMIT, and one loses its constraint and gets it again beside its writers.  Rooms and hours are few, so
 that open transactions often want the same.  Some rows are written as if they were many.
@@ -10,8 +10,6 @@ Invariants:
 - The invariants of `advisory_sim` hold.
 """
 
-import logging
-import sys
 from collections import Counter
 from itertools import combinations
 from unittest import mock
@@ -21,7 +19,7 @@ import trio
 from dsdb.sql.errors import ExclusionViolationError
 from dsdb.sql.execute.writes import exclusions
 from tests.checkers.history import Violation
-from tests.sim import node_sim
+from tests.sim import feature_search, node_sim
 from tests.sim.advisory_sessions import LockSession
 from tests.sim.advisory_sim import FAULTS, OUTAGES, LockSimulation
 from tests.sim.node_clients import Model
@@ -115,9 +113,4 @@ def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, .
 
 
 if __name__ == "__main__":
-    logging.disable(logging.CRITICAL)
-    seen: Counter[str] = Counter()
-    for seed_ in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
-        print("seed", seed_, flush=True)
-        simulate(seed_, seen)
-    print({name: count for name, count in sorted(seen.items()) if not name.startswith(("rare", "txn", "store"))})
+    feature_search.main("exclusion_sim", simulate)

@@ -1,20 +1,18 @@
 """Migrations that copy rows, beside writers in both modes, under the faults and outages of `advisory_sim` (rules 49 and 50).
 
-    python -m tests.sim.migration_sim FIRST_SEED LAST_SEED
+    python -m tests.sim.migration_sim --seed N [--search MINUTES]
 
 Invariants:
 - In the end, the table that is named `moved` has each acknowledged row, with its value in the column that is named `n`.
 - The invariants of `advisory_sim` hold.
 """
 
-import logging
-import sys
 from collections import Counter
 
 import trio
 
 from tests.checkers.history import Violation
-from tests.sim import node_sim
+from tests.sim import feature_search, node_sim
 from tests.sim.advisory_sessions import LockSession
 from tests.sim.advisory_sim import FAULTS, OUTAGES, LockSimulation
 from tests.sim.node_clients import Model
@@ -65,9 +63,4 @@ def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, .
 
 
 if __name__ == "__main__":
-    logging.disable(logging.CRITICAL)
-    seen: Counter[str] = Counter()
-    for seed_ in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
-        print("seed", seed_, flush=True)
-        simulate(seed_, seen)
-    print({name: count for name, count in sorted(seen.items()) if not name.startswith(("rare", "txn", "store"))})
+    feature_search.main("migration_sim", simulate)

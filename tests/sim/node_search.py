@@ -48,6 +48,8 @@ class Run(msgspec.Struct, frozen=True):
     usual_seconds: ClassVar[float] = 20.0
     rare: ClassVar[tuple[str, ...]] = RARE
     """Rare events that a search should see."""
+    is_adjustable: ClassVar[bool] = True
+    """Whether options choose its length, faults and clients, so that a failing run can be shrunk."""
 
     def expected(self) -> tuple[str, ...]:
         """Return the rare events that a search with these options should see."""
@@ -56,6 +58,10 @@ class Run(msgspec.Struct, frozen=True):
     def mix(self) -> "node_faults.Mix":
         """Return the faults, clients and settings of the seed."""
         return node_faults.draw(self.seed, self.faults, self.clients)
+
+    def describe(self) -> str:
+        """Return what the run consists of."""
+        return f"{self.seconds:g} s of {self.mix()}" if self.is_adjustable else self.module
 
     def simulate(self, events: Counter[str], keep: Path | None = None) -> str:
         """Run the seed.  Return a summary with its trace.  Raises if an invariant breaks."""
@@ -128,15 +134,15 @@ def search(minutes: float, first: Run, *, shrinks: bool = True) -> bool:
         error = run.error(events)
         if error is not None:
             failing.append(seed)
-            print(f"seed {seed}: {type(error).__name__}: {str(error)[:2000]}\n  {run.mix()}", flush=True)
-            if shrinks and len(failing) == 1:
+            print(f"seed {seed}: {type(error).__name__}: {str(error)[:2000]}\n  {run.describe()}", flush=True)
+            if shrinks and run.is_adjustable and len(failing) == 1:
                 since = time.perf_counter()
                 print(f"  the smallest that fails: {shrink(run).command()}", flush=True)
                 spent_s = time.perf_counter() - since
         seed += 1
     runs = seed - first.seed
     speed = runs / (time.perf_counter() - began - spent_s)
-    print(f"seeds {first.seed} to {seed - 1}: {runs} of {first.seconds:g} s, {speed:.2f} seeds/s; failing: {failing or 'none'}")
+    print(f"{first.module}: {runs} seeds from {first.seed}, {speed:.2f} seeds/s; failing: {failing or 'none'}")
     print_events(events)
     missing = [name for name in first.expected() if not events[name]]
     print(f"  never seen: {', '.join(missing) or 'nothing'}")
@@ -163,17 +169,18 @@ def _options(kind: type[Run]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seed", type=int, default=1, help="the first one, of a search")
     parser.add_argument("--search", type=float, metavar="MINUTES", help="run seed after seed for so long, and print the failing ones")
-    parser.add_argument("--seconds", type=float, default=kind.usual_seconds)
-    parser.add_argument("--faults", help="comma-separated, instead of the seed's own mix")
-    parser.add_argument("--add", help="of the protocol: comma-separated faults, beside the seed's own mix")
-    parser.add_argument("--clients", help="comma-separated, instead of the seed's own")
-    parser.add_argument("--keep", type=Path, metavar="FILE", help="where a history goes that is wrong, of one seed")
-    parser.add_argument("--shrink", action="store_true", help="make a failing seed smaller")
-    parser.add_argument("--elastic", action="store_true", help="of the protocol: replicas come, go, are sent whole, and go bad")
-    parser.add_argument("--ingests", action="store_true", help="of the protocol: rows are laid as blocks besides")
-    parser.add_argument("--hosts", type=int, default=node_sim.HOSTS, help="of whole nodes: grow the cluster to this size")
     parser.add_argument("--verbose", action="store_true")
-    options = parser.parse_args()
+    adjustments = parser if kind.is_adjustable else argparse.ArgumentParser()
+    adjustments.add_argument("--seconds", type=float, default=kind.usual_seconds)
+    adjustments.add_argument("--faults", help="comma-separated, instead of the seed's own mix")
+    adjustments.add_argument("--add", help="of the protocol: comma-separated faults, beside the seed's own mix")
+    adjustments.add_argument("--clients", help="comma-separated, instead of the seed's own")
+    adjustments.add_argument("--keep", type=Path, metavar="FILE", help="where a history goes that is wrong, of one seed")
+    adjustments.add_argument("--shrink", action="store_true", help="make a failing seed smaller")
+    adjustments.add_argument("--elastic", action="store_true", help="of the protocol: replicas come, go, are sent whole, and go bad")
+    adjustments.add_argument("--ingests", action="store_true", help="of the protocol: rows are laid as blocks besides")
+    adjustments.add_argument("--hosts", type=int, default=node_sim.HOSTS, help="of whole nodes: grow the cluster to this size")
+    options = parser.parse_args(namespace=None if kind.is_adjustable else adjustments.parse_args([]))
     if options.hosts < node_sim.HOSTS or (options.hosts > node_sim.HOSTS and kind is not Run):
         parser.error(f"--hosts must be {node_sim.HOSTS}, or more for whole nodes")
     return options
@@ -201,11 +208,11 @@ def main(kind: type[Run] = Run) -> None:
     except Exception as error:
         if options.verbose:
             traceback.print_exc()
-        print(f"seed {run.seed}: {run.mix()}")
+        print(f"seed {run.seed}: {run.describe()}")
         if options.shrink:
             print(f"the smallest that fails: {shrink(run).command()}")
         raise SystemExit(f"seed {run.seed}: {type(error).__name__}: {error}") from None
     took = time.perf_counter() - began
-    print(f"seed {run.seed}: {run.seconds:g} s of faults in {took:.1f} s, {told}")
-    print(f"  {run.mix()}")
+    print(f"seed {run.seed}: passed in {took:.1f} s, {told}")
+    print(f"  {run.describe()}")
     print_events(events)

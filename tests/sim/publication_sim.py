@@ -1,6 +1,6 @@
 """A consumer of a replication slot in the simulation of whole nodes, beside writers, splits, moving leases and dying nodes.
 
-    python -m tests.sim.publication_sim FIRST_SEED LAST_SEED
+    python -m tests.sim.publication_sim --seed N [--search MINUTES]
 
 Each transfer changes two accounts, counts up their versions, and adds a row to a journal.  The consumer connects to any node, and to
 another one after each failure.
@@ -13,8 +13,6 @@ Invariants:
 """
 
 import itertools
-import logging
-import sys
 from collections import Counter
 
 import trio
@@ -23,7 +21,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.types.builtin.pg_lsn import lsn_number
 from tests.checkers.history import Violation
 from tests.publishing.consumer import Consumer, RefusedError, Transaction, connect
-from tests.sim import node_sim
+from tests.sim import feature_search, node_sim
 from tests.sim.node_clients import Model
 from tests.sim.node_faults import Faults
 from tests.sim.node_sim import Host, Simulation
@@ -186,9 +184,4 @@ def simulate(seed: int, events: Counter[str] | None = None) -> Model:
 
 
 if __name__ == "__main__":
-    logging.disable(logging.CRITICAL)
-    seen: Counter[str] = Counter()
-    for seed_ in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
-        print("seed", seed_, flush=True)
-        simulate(seed_, seen)
-    print({name: count for name, count in sorted(seen.items()) if not name.startswith(("rare", "txn", "store"))})
+    feature_search.main("publication_sim", simulate)
