@@ -115,5 +115,4 @@ nav:
           - Dependencies: decisions/dependencies.md
       - Working on dsdb: internals/contributing.md
       - Testing: internals/testing.md
-      - Measurements of scale: internals/scale.md
       - Glossary: glossary.md

@@ -4,7 +4,7 @@ The nodes have default options.  Each line gives the time, the servers' processo
 the largest store afterwards.  Each result is compared with one that `bench.large_rows` computes, and a difference ends the run.
 
 `--rows 30000000 growth` prints how the costs of loads and reads grow with the table.
-With --directory the stores are kept, so that later runs can repeat steps without a new load.  docs/internals/scale.md has the figures.
+With --directory the stores are kept, so that later runs can repeat steps without a new load.
 """
 
 import io

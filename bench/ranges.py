@@ -25,7 +25,7 @@ from typing import TypeVar
 import click
 
 import dsdb
-from bench.limits.page import show
+from bench.limits.columns import show
 from bench.machine import memory_mib, other_load, read_machine
 from bench.sides.port import end_servers_on_sigterm
 from dsdb.cli.processes import ProcessCluster
@@ -36,8 +36,6 @@ T = TypeVar("T")
 FEW, RESTARTED_FEW = 10, 100
 BATCH = 500
 """Rows or split points per statement."""
-KEPT_RANGES_MIN = 10_000
-"""Figures of fewer ranges do not go into docs/internals/scale.md."""
 STILL_S = 5.0
 SETTLE_S = 20.0
 """From the last statement until nodes count as idle: by then background work has ended."""
@@ -209,7 +207,7 @@ def measure(few: Side, many: Side, *, statements: int, turns: int, idle_s: float
         if first_s > limit_s:
             missed.append(f"the first answer of {side.name} came after {first_s:.1f} s; at most {limit_s:.0f}")
     column = {"idle node": f"{percent:.1f}% of a core, {mib:.0f} MiB", "restart of all nodes, to the first answer": f"{first_s:.1f} s"}
-    show("ranges", {many.name: column}, is_kept=many.ranges >= KEPT_RANGES_MIN)
+    show({many.name: column})
     return missed
 
 

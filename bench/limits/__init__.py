@@ -1,1 +1,1 @@
-"""The benchmarks of docs/internals/scale.md.  Each command rewrites its own table there: `nodes`, `oracle`, `coordinator`, `catalogue`."""
+"""The benchmarks behind the size of a cluster in docs/limits.md: `nodes`, `oracle`, `coordinator`, `catalogue`."""

@@ -13,7 +13,7 @@ from statistics import median
 import click
 
 import dsdb
-from bench.limits.page import Column, show
+from bench.limits.columns import Column, show
 from bench.machine import memory_mib, precise_cpu_s
 from bench.sides.port import end_servers_on_sigterm
 from dsdb.cli import dump
@@ -112,7 +112,7 @@ def main(sizes: tuple[int, ...], dumped_max: int) -> None:
             server.grow(tables)
             columns[f"{tables:,} tables"] = found = server.measure(dumped_max)
             click.echo(f"{tables:,} tables: {'; '.join(f'{what} {figure}' for what, figure in found.items())}")
-    show("catalogue", columns, is_kept=not sizes)
+    show(columns)
 
 
 if __name__ == "__main__":

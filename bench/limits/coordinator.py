@@ -12,7 +12,7 @@ import click
 import msgspec
 import trio
 
-from bench.limits.page import Column, show
+from bench.limits.columns import Column, show
 from dsdb.coordinator.plan import plan
 from dsdb.coordinator.store_reports import PAGE_RANGES, Member, ReportCollector, ReportReply, ReportRequest
 from dsdb.env import SystemClock
@@ -108,7 +108,7 @@ def main(sizes: tuple[tuple[int, int], ...]) -> None:
     if any(nodes % ZONES for nodes, _ in sizes):
         raise click.BadParameter(f"the number of nodes must be a multiple of {ZONES}", param_hint="--size")
     columns = {f"{nodes:,} nodes, {ranges:,} ranges": trio.run(measure, nodes, ranges) for nodes, ranges in sizes or SIZES}
-    show("coordinator", columns, is_kept=not sizes)
+    show(columns)
 
 
 if __name__ == "__main__":

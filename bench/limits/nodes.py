@@ -22,8 +22,8 @@ from pathlib import Path
 import click
 
 import dsdb
+from bench.limits.columns import Column, show
 from bench.limits.logged_bank import LoggedBank, check
-from bench.limits.page import Column, show
 from bench.limits.zones import ZONES, Spent, ZonedCluster
 from bench.machine import memory_mib, other_load, read_machine
 from bench.sides.dsdb_cluster import SYSTEM_RANGE
@@ -254,7 +254,7 @@ def main(nodes: str, ranges: int, only: str | None) -> None:
     except (RuntimeError, TimeoutError, dsdb.Error) as error:
         raise click.ClickException(f"{error}; stores and logs are left in {scratch}") from error
     shutil.rmtree(scratch)
-    show("nodes", columns, is_kept=(int(nodes), ranges, only) == (NODES, RANGES, None))
+    show(columns)
     click.echo(f"meanwhile: {other_load(before, read_machine(), time.monotonic() - began)}")
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 import trio
 
-from bench.limits.page import Column, show
+from bench.limits.columns import Column, show
 from bench.machine import precise_cpu_s
 from bench.sides.port import end_servers_on_sigterm
 from dsdb.cli.processes import NodeProcess
@@ -69,7 +69,7 @@ def main(seconds: float) -> None:
             columns = trio.run(measure, server, seconds)
         finally:
             server.kill()
-    show("oracle", columns, is_kept=seconds >= SECONDS)
+    show(columns)
 
 
 if __name__ == "__main__":

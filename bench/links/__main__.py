@@ -6,8 +6,7 @@
     failover     the pause after the oracle's node is killed
 
 The number of round trips is the difference of the two latencies, divided by that of the links.  So the time for work and syncs drops out.
-A run without options rewrites the tables under "Slow links" in docs/internals/scale.md.  It needs what `tests.faults.namespaces` needs,
-and a TUN device.
+It needs what `tests.faults.namespaces` needs, and a TUN device.
 """
 
 import os
@@ -19,7 +18,6 @@ from pathlib import Path
 
 import click
 
-from bench.limits.page import PAGE
 from bench.links import operations, round_trips
 from bench.links.cluster import NODES, FarCluster
 from bench.links.round_trips import CONNECT, Latencies
@@ -49,12 +47,6 @@ def statement_table(links_ms: Sequence[float], short: Latencies, long: Latencies
 
 def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "\n".join([f"| {' | '.join(header)} |", "|---" * len(header) + "|", *[f"| {' | '.join(row)} |" for row in rows]])
-
-
-def rewritten(page: str, name: str, table: str) -> str:
-    """Return a page with another table between the marks of a name."""
-    begin, end = f"<!-- links, {name}: begin -->", f"<!-- links, {name}: end -->"
-    return f"{page[: page.index(begin)]}{begin}\n\n{table}\n\n{page[page.index(end) :]}"
 
 
 @click.command()
@@ -93,10 +85,8 @@ def main(links_ms: tuple[float, ...], parts: tuple[str, ...], only: str, runs: i
     tables = {"operations": _table(header, [[name, *[found[name] for found in figures]] for name in figures[0]])}
     if "statements" in parts:
         tables["statements"] = statement_table(links_ms, *latencies)
-    for name, table in tables.items():
+    for table in tables.values():
         click.echo(f"\n{table}")
-        if not sys.argv[1:]:
-            PAGE.write_text(rewritten(PAGE.read_text(), name, table))
 
 
 def _run(

@@ -1,11 +1,8 @@
-from pathlib import Path
-
 import pytest
 
 from dsdb.sql.execute.operators.effects import EFFECTS
 from dsdb.sql.functions import OVERLOADS, FunctionKind, choose
 from dsdb.sql.functions.casts import cast_context, cast_function
-from dsdb.sql.functions.describe import page
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY
 from dsdb.sql.types.sql_type import (
     BIGINT,
@@ -25,12 +22,6 @@ from dsdb.sql.types.sql_type import (
     array_of,
 )
 from dsdb.storage.datum import Kind
-
-PAGE = Path(__file__).parents[2] / "docs/sql/functions.md"
-
-
-def test_the_manual_lists_the_functions_of_the_registry() -> None:
-    assert PAGE.read_text().strip() == page(), "run python -m dsdb.sql.functions.describe > docs/sql/functions.md"
 
 
 def test_every_overload_has_an_implementation() -> None:

@@ -1,12 +1,8 @@
-"""Prints the table of a benchmark, and keeps it in docs/internals/scale.md."""
+"""Prints the figures of a benchmark as a table."""
 
 from collections.abc import Mapping
 
 import click
-
-from bench.table import ROOT, with_table
-
-PAGE = ROOT / "docs" / "internals" / "scale.md"
 
 Column = dict[str, str]
 """What was measured → its figure."""
@@ -20,9 +16,6 @@ def markdown(columns: Mapping[str, Column]) -> str:
     return "\n".join(lines)
 
 
-def show(name: str, columns: Mapping[str, Column], *, is_kept: bool) -> None:
-    """Print a table.  is_kept: also put it between the page's markers of that name, as after a run of the usual size."""
-    table = markdown(columns)
-    click.echo(table)
-    if is_kept:
-        PAGE.write_text(with_table(PAGE.read_text(), table, (f"<!-- {name}: begin -->", f"<!-- {name}: end -->")))
+def show(columns: Mapping[str, Column]) -> None:
+    """Print a table."""
+    click.echo(markdown(columns))
