@@ -1,1 +1,1 @@
-"""Runs statements.  Its folders are floors, from `statements` at the top down to `connection` (docs/internals/queries.md)."""
+"""Runs statements.  Its folders are floors, from `statements` at the top down to `connection` (tests/house_rules.py has their order)."""

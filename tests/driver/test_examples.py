@@ -38,7 +38,7 @@ from tests.differential.postgres import NoPostgresError, find_programs, run_post
 ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 WHOLE_PAGES = (
-    *("guides/tutorial.md", "guides/postgresql.md", "guides/python.md", "sql/statements.md", "guides/changefeeds.md"),
+    *("guides/tutorial.md", "guides/postgresql.md", "guides/python.md", "guides/changefeeds.md"),
     *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md"),
 )
 """Pages whose examples build on each other."""
