@@ -84,11 +84,8 @@ TABLES = """
 """
 FILES = {
     "rows.csv": (1, 2),
-    "more.csv": (3, 4),
-    "changed.csv": (1, 3),
     "rows.parquet": (5, 6),
     "part-1.parquet": (7, 8),
-    "new-1.parquet": (9, 10),
 }
 """Files that the examples read, with the keys of their rows."""
 
@@ -328,9 +325,4 @@ def test_examples_of_the_docs_run(language: str, text: str, node: NodeProcess, t
     for name, keys in FILES.items():
         frame = pandas.DataFrame({"id": keys, "name": ["ada", "grace"]})
         frame.to_csv(name, index=False) if name.endswith("csv") else frame.to_parquet(name)
-    frame.to_excel("sales.xlsx", sheet_name="March", index=False)
-    with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
-        reader = terminal(node)
-        frame = pandas.DataFrame({"id": [1], "n": [2]})
-        reader.names |= {"connection": connection, "cursor": connection.cursor(), "frame": frame, "rows": [(101, "ada"), (102, "grace")]}
-        reader.run(language, text)
+    terminal(node).run(language, text)
