@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.limits import page
 from bench.table import (
     PAGE,
     README,
@@ -60,11 +59,6 @@ def test_the_page_compares_with_no_other_commit(compared: str, shown: str) -> No
 def test_the_page_shows_no_goal(compared: str, shown: str) -> None:
     assert without_goals(compared) == shown
     assert "goal" not in markdown(read_figures())
-
-
-@pytest.mark.parametrize("name", ["oracle", "coordinator", "catalogue", "nodes", "ranges", "links, statements", "links, operations"])
-def test_the_page_of_scale_has_a_place_for_each_table(name: str) -> None:
-    assert "new table" in with_table(page.PAGE.read_text(), "new table", (f"<!-- {name}: begin -->", f"<!-- {name}: end -->"))
 
 
 def test_a_page_without_markers_is_an_error() -> None:

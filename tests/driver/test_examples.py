@@ -33,6 +33,7 @@ from psycopg.conninfo import conninfo_to_dict
 import dsdb
 from dsdb.cli.main import main
 from dsdb.cli.processes import LAUNCHER, NodeProcess
+from dsdb.driver.connection import Connection
 from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
 
 ROOT = Path(__file__).parents[2]
@@ -236,6 +237,19 @@ def blocks(page: Path) -> Iterator[tuple[int, str, str]]:
             yield line, "sql", found[3]
 
 
+def wait_for_a_past(connection: Connection) -> None:
+    """Wait until the database is a second old, because an example copies it as it was then."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            connection.execute("CREATE DATABASE earlier TEMPLATE defaultdb AS OF SYSTEM TIME '-1s'")
+            return
+        except dsdb.Error as error:
+            if error.sqlstate != "3D000" or time.monotonic() > deadline:
+                raise
+        time.sleep(0.1)
+
+
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     options = ("--locality", "region=eu,zone=a,machine=m1", "--python")
@@ -243,6 +257,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     try:
         with dsdb.connect(f"dsdb://{running.address}", autocommit=True) as connection:
             connection.execute(TABLES)
+            wait_for_a_past(connection)
         yield running
     finally:
         running.terminate()
