@@ -84,6 +84,8 @@ class TxnReads(TxnWrites, eq=False):
     """For the next read."""
     _ahead: RowsAhead = msgspec.field(default_factory=RowsAhead)
     """Not used after a flush, because these rows lack the flushed writes."""
+    skipping_ts: Timestamp | None = None
+    """The read timestamp at the first `note_skipping`."""
 
     @property
     def start_ts(self) -> Timestamp | None:
@@ -257,6 +259,8 @@ class TxnReads(TxnWrites, eq=False):
                 found |= dict.fromkeys(await self._locks.lock(written, ask.wait, ask.until, self._latest_savepoint), (False, None))
         except KvError as error:
             raise self.port_error(error) from error
+        if wait is RowWait.SKIP:
+            self.note_skipping()
         return [found[key] if (own := self._buffer.get(key)) is None or key in found else (True, own.value) for key in keys]
 
     async def lock_many(self, parts: KeyParts, *, wait: RowWait, timeout_s: float | None, strength: LockStrength, is_checked: bool) -> None:
@@ -450,6 +454,11 @@ class TxnReads(TxnWrites, eq=False):
             yield found
         finally:
             snapshot.reads, snapshot.values = reads, cached
+
+    def note_skipping(self) -> None:
+        """Note that a read has left rows out, which no refresh will cover."""
+        if self._weak is None and self.skipping_ts is None:
+            self.skipping_ts = self._snapshot.ts
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         """Read keys and values of a span, in ascending or descending key order."""

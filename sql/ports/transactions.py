@@ -241,6 +241,13 @@ class Transaction(Protocol):
     def unrecorded(self) -> AbstractContextManager["UnrecordedReads"]:
         """Read without recording it for the commit: other transactions may change these rows without a conflict."""
 
+    def note_skipping(self) -> None:
+        """Note that a read may have left out rows that no refresh will cover.  `get_locked` with SKIP does so itself."""
+
+    @property
+    def skipping_ts(self) -> Timestamp | None:
+        """The read timestamp at the first `note_skipping`; None before it, and below SERIALIZABLE."""
+
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         """Read keys and values of a short span, in key order, or backwards from its end."""
 

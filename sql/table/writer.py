@@ -27,6 +27,7 @@ from dsdb.sql.resources.slices import pause, slice_rows, slices
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.references import ChangedKeys, TableReferences
+from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
 from dsdb.sql.table.violations import unique_violation
 from dsdb.storage.datum import Datum
@@ -438,6 +439,7 @@ async def _check_free(added: dict[bytes, _Entry], statement: WritingStatement) -
         some = keys[begin : begin + CHECKED_KEYS_MAX]
         for key, stored in zip(some, await statement.get_unique(some)):
             if stored is not None:
+                await check_not_missed([key], statement.txn)
                 raise _duplicate(*added[key])
 
 

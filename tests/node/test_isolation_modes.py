@@ -14,6 +14,21 @@ from dsdb.driver.connection import Connection
 
 PATIENCE_S = 30.0
 SHOWN = "SELECT current_setting('isolation_mode'), current_setting('transaction_isolation')"
+SHARED_LOCKS = """
+DROP TABLE IF EXISTS holders, locks;
+CREATE TABLE locks (id INT PRIMARY KEY);
+CREATE TABLE holders (id INT PRIMARY KEY, lock INT REFERENCES locks);
+CREATE OR REPLACE FUNCTION drop_unheld() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    PERFORM 1 FROM holders WHERE lock = OLD.lock LIMIT 1 FOR UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN DELETE FROM locks WHERE id = OLD.lock; END IF;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER drop_unheld AFTER DELETE ON holders FOR EACH ROW WHEN (OLD.id = 1) EXECUTE FUNCTION drop_unheld();
+INSERT INTO locks VALUES (1);
+INSERT INTO holders VALUES (1, 1), (2, 1)
+"""
+"""The first holder drops the lock with it, unless it finds another holder that is not busy."""
+SECOND_HOLDER = "SELECT 1 FROM holders WHERE id = 2 FOR UPDATE"
 
 
 @pytest.fixture(scope="module")
@@ -153,6 +168,21 @@ def test_a_load_sees_keys_written_since_it_began(pair: tuple[Connection, Connect
     assert row(one, "SELECT count(*) FROM t WHERE n = 1") == (0 if expected else 2,)
 
 
+@pytest.mark.parametrize("begin", ["", "BEGIN;"])
+@pytest.mark.parametrize(
+    ("held", "expected"),
+    [("DELETE FROM holders WHERE id = 2", None), ("UPDATE holders SET lock = NULL WHERE id = 2", None), (SECOND_HOLDER, "23503")],
+)
+def test_a_strict_foreign_key_waits_for_a_row_that_was_skipped(admin: Connection, begin: str, held: str, expected: str | None) -> None:
+    admin.execute(SHARED_LOCKS)
+    with admin.clone() as one, admin.clone() as two:
+        one.autocommit = two.autocommit = True
+        one.execute(f"BEGIN; {held}")
+        assert behind(one, lambda: two.execute(f"{begin} DELETE FROM holders WHERE id = 1")) == expected
+        two.execute("COMMIT")
+    assert row(admin, "SELECT count(*) FROM locks") == (1 if expected else 0,)
+
+
 def test_a_deadlock_names_the_row(pair: tuple[Connection, Connection]) -> None:
     one, two = pair
     one.execute("BEGIN; UPDATE t SET n = 1 WHERE id = 1")
@@ -236,3 +266,35 @@ def test_no_replay_writes_a_value_that_has_missed_a_conversion(pair: tuple[Conne
     change_at_once(two, "ALTER TABLE t ALTER n TYPE INT USING n * 100")
     assert sqlstate(lambda: one.execute(last)) == "40001"
     assert row(two, "SELECT count(*) FROM t") == (3,)
+
+
+@pytest.mark.parametrize("is_missed", [True, False])
+@pytest.mark.parametrize(
+    ("constraint", "violating", "code"),
+    [
+        ("FOREIGN KEY (n) REFERENCES parents", "DELETE FROM parents WHERE id = 1", "23503"),
+        ("FOREIGN KEY (n) REFERENCES parents INITIALLY DEFERRED", "DELETE FROM parents WHERE id = 1; COMMIT", "23503"),
+        ("UNIQUE (n)", "INSERT INTO jobs VALUES (1, 1)", "23505"),
+        ("UNIQUE (n) DEFERRABLE", "INSERT INTO jobs VALUES (1, 1)", "23505"),
+        ("UNIQUE (n) INITIALLY DEFERRED", "INSERT INTO jobs VALUES (1, 1); COMMIT", "23505"),
+        ("EXCLUDE (n WITH =)", "INSERT INTO jobs VALUES (1, 1)", "23P01"),
+    ],
+)
+def test_a_row_too_new_for_skip_locked_is_a_conflict(
+    admin: Connection, constraint: str, violating: str, code: str, is_missed: bool
+) -> None:
+    admin.execute("DROP TABLE IF EXISTS jobs, parents; CREATE TABLE parents (id INT PRIMARY KEY); INSERT INTO parents VALUES (1)")
+    admin.execute(f"CREATE TABLE jobs (id INT PRIMARY KEY, n INT, {constraint})")
+    adding = "INSERT INTO jobs VALUES (2, 1)"
+    if not is_missed:
+        admin.execute(adding)
+    with admin.clone() as worker:
+        worker.autocommit = True
+        worker.execute("BEGIN; SELECT id FROM jobs WHERE n = 1 FOR UPDATE SKIP LOCKED")
+        if is_missed:
+            admin.execute(adding)
+        # The lock on a newer row moves the worker's reads past both inserts.
+        admin.execute("INSERT INTO parents VALUES (2)")
+        assert row(worker, "SELECT id FROM parents WHERE id = 2 FOR UPDATE") == (2,)
+        assert sqlstate(lambda: worker.execute(violating)) == ("40001" if is_missed else code)
+        worker.execute("ROLLBACK")

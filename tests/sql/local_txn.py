@@ -119,6 +119,7 @@ class LocalTransaction:
         self._present: list[tuple[int, bytes]] = []
         """Length of the log at the time, and a key that must still exist at the commit."""
         self._is_checked = False
+        self.skipping_ts: Timestamp | None = None
 
     def begin_statement(self) -> None:
         if self.isolation is Isolation.READ_COMMITTED:
@@ -197,6 +198,8 @@ class LocalTransaction:
             if self.isolation is Isolation.REPEATABLE_READ and not self._is_checked:
                 raise ConcurrentUpdateError("a row has changed since the transaction began", keys[0])
             await self.advance()
+        if wait is RowWait.SKIP:
+            self.note_skipping()
         self._check(point_span(key) for key, is_locked in zip(keys, locked) if is_locked)
         return [(is_locked, value if is_locked else None) for is_locked, value in zip(locked, await self.get(keys))]
 
@@ -250,6 +253,10 @@ class LocalTransaction:
             yield LocalReads(spans, self._read_spans)
         finally:
             self._read_spans = spans
+
+    def note_skipping(self) -> None:
+        if self.isolation is Isolation.SERIALIZABLE and self.skipping_ts is None:
+            self.skipping_ts = self._read_ts
 
     @contextlib.contextmanager
     def reader(self) -> Iterator[LocalReader]:

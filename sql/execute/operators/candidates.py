@@ -96,6 +96,7 @@ class Candidates:
         with nullcontext() if compiled.has_effects else run.execution.txn.unrecorded():
             searching = run if compiled.has_effects else unrecorded_run(run)
             found = await collect(compiled.search, searching.with_arguments((count,), compiled.after))
+        run.execution.txn.note_skipping()
         self._waiting, self._searched = deque([row for row in found if row not in self._has_rows]), count if len(found) >= count else 0
 
     async def take(self, run: Run, wanted: int) -> list[Row]:

@@ -24,6 +24,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.block_ingest import BlockIngest, open_blocks
 from dsdb.sql.execute.writes.ordered_rows import Ordered, duplicate, values_of
 from dsdb.sql.table.column_changes import differing, only_columns
+from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries, TableWriter, WritingStatement
 from dsdb.storage.columnar.blocks.provisional import RowAction
@@ -184,6 +185,7 @@ async def _check_absent(index: TableRows, rows: Ordered, statement: WritingState
     places = [at for at, action in enumerate(rows.actions.tolist()) if action == RowAction.INSERT]
     for at, value in zip(places, await statement.get_unique([rows.keys[at] for at in places]) if places else ()):
         if value is not None:
+            await check_not_missed([rows.keys[at]], statement.txn)
             raise duplicate(index, rows.columns, at)
 
 

@@ -30,6 +30,7 @@ from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import Claim, ExclusionRule, NewRows
 from dsdb.sql.table.exclusion.search import ROWS_AT_ONCE, Conflict, any_conflict, conflicts_of, first_conflict, stored_claims
 from dsdb.sql.table.references import ChangedKeys
+from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row
 
 FEW_ROWS_MAX = 200
@@ -90,6 +91,7 @@ async def _check(rule: ExclusionRule, new: NewRows, execution: Execution) -> Non
         await _lock_claims(rule, list(claims.values()), execution)
         found = await _lasting_conflict(partial(first_conflict, rule, claims, txn), execution)
     if found is not None:
+        await check_not_missed([found.existing_key], txn)
         raise rule.violation(found.new, found.existing)
 
 

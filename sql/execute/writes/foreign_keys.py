@@ -15,6 +15,7 @@ Invariants:
 - The commit checks these reads at every level.  A transaction that removes a key, and one that refers to it, cannot both commit.
 - Below SERIALIZABLE the second of the two waits for the first: a new reference takes KEY SHARE on its key, and the writer has locked a
   removed one.
+- After SKIP LOCKED, a serializable transaction too waits for a referring row before it reports it.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -49,6 +50,7 @@ from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added, reference_of_key
+from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
 from dsdb.storage.datum import Datum
@@ -269,6 +271,11 @@ async def _absent(reference: Reference, keys: Mapping[bytes, RemovedKey], execut
 async def _check_unreferenced(reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
     found = await _referencing(reference, _values(reference, keys), execution, rows_max=1)
     if found:
+        if execution.txn.skipping_ts is not None:
+            # It may have skipped this row, whose holder is deleting it.  The search is recorded, so a change of the row is a conflict.
+            row_keys = [rows_of(reference.child).key(found[0])]
+            await check_not_missed(row_keys, execution.txn)
+            await execution.lock(row_keys, strength=LockStrength.SHARE)
         key = reference.key_in_child(found[0])
         assert key is not None, "it refers to a key"
         raise referenced_row(reference, keys[key].old)

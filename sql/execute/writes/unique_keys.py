@@ -16,6 +16,7 @@ import math
 from collections.abc import Sequence
 from itertools import compress
 from operator import eq
+from typing import NoReturn
 
 import trio
 
@@ -24,6 +25,7 @@ from dsdb.sql.execute.connection.trigger_queue import Event
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.transactions import SpanScan, Transaction
 from dsdb.sql.table.references import ChangedKeys
+from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.table.violations import unique_violation
 from dsdb.storage.keys import Span, key_after
@@ -46,7 +48,7 @@ class _Recheck:
         span = self._index.span_of_equals(values)
         assert span is not None, "it had duplicates"
         if await _duplicates(self._index, [span], execution):
-            raise duplicate_entry(self._index, values)
+            await _refuse(self._index, values, execution.txn)
 
 
 async def check_unique_keys(keys: ChangedKeys, execution: Execution) -> list[Event]:
@@ -59,10 +61,17 @@ async def check_unique_keys(keys: ChangedKeys, execution: Execution) -> list[Eve
         else:
             found = await _duplicates(index, list(spans), execution)
         if found and not execution.session.defers(index.table.primary):
-            raise duplicate_entry(index, found[0])
+            await _refuse(index, found[0], execution.txn)
         recheck = _Recheck(index)
         events += [(recheck, *entry) for entry in found]
     return events
+
+
+async def _refuse(index: TableRows, entry: Row, txn: Transaction) -> NoReturn:
+    """Raise UniqueViolationError for an entry with duplicates, or TransactionRetryError if SKIP LOCKED has missed one."""
+    if txn.skipping_ts is not None and (span := index.span_of_equals(entry)) is not None:
+        await check_not_missed([key for key, _ in await txn.scan(span, limit=2)], txn)
+    raise duplicate_entry(index, entry)
 
 
 async def _duplicates(index: TableRows, spans: Sequence[Span], execution: Execution) -> list[Row]:
