@@ -16,22 +16,26 @@ Invariants:
 
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
+from copy import copy
+from functools import partial
 from typing import NamedTuple, NoReturn, TypeVar
 
 import trio
 
 from dsdb.protocol.postgres.replication_commands import StartReplication
 from dsdb.publishing.relations import Relation, ValueForms
-from dsdb.publishing.rewrites import add_all_rows, add_differences, is_rewritten, is_silent_fill
-from dsdb.publishing.sorted_changes import Kind, SortedChanges, change_of
+from dsdb.publishing.rewrites import differences, is_filled
+from dsdb.publishing.sorted_changes import Kind, SortedChanges, change_of, row_change
 from dsdb.publishing.sources import Source, sources_of
 from dsdb.publishing.transactions import Messages, Tables, TransactionEncoder
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.catalog_rows import VERSION_KEY, load_catalog
+from dsdb.sql.catalog.catalog_rows import VERSION_KEY, Cut, decoded_rows, load_catalog, read_cuts
+from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.subscriptions import ORIGINS
+from dsdb.sql.catalog.row_layouts import is_rewritten
 from dsdb.sql.errors import (
     CannotConnectNowError,
     InvalidCatalogNameError,
@@ -66,12 +70,13 @@ class VersionsGoneError(ObjectNotInStateError):
 
 
 class _Version(NamedTuple):
-    """A version of the catalogue, and what is published in it.  names: of the publications that exist."""
+    """A version of the catalogue, and what is published in it.  names: of the publications that exist; cuts: of its transaction."""
 
     catalog: Catalog
     database: str
     names: frozenset[str]
     sources: dict[int, Source]
+    cuts: Sequence[Cut]
 
 
 class _Step(NamedTuple):
@@ -79,7 +84,7 @@ class _Step(NamedTuple):
 
     until: Timestamp
     version: _Version
-    tables: Tables
+    parts: Sequence[Tables]
 
 
 class CommitStream:
@@ -150,7 +155,7 @@ class CommitStream:
         until = min(goal, Timestamp(self._resolved + from_milliseconds(self._window_ms)))
         with SortedChanges(self._services.engine.spill_directory) as changes:
             step = await self._patiently(lambda: self._read(changes, until))
-            for messages in self._encoder.pieces(changes, step.tables):
+            for messages in self._encoder.pieces(changes, step.parts):
                 await send(messages, None)
                 await trio.lowlevel.checkpoint()
             self._resolved, self._version = step.until, step.version
@@ -171,7 +176,7 @@ class CommitStream:
         while self._versions and (ts := self._versions[0]) <= until:
             if ts > self._resolved:
                 new = await self._version_at(ts, old.catalog)
-            if (new.sources, new.names) != (old.sources, old.names):
+            if (new.sources, new.names) != (old.sources, old.names) or (new.cuts and new is not old):
                 is_next = before(ts) == self._resolved
                 until, new = (ts, new) if is_next else (before(ts), old)
                 break
@@ -183,11 +188,12 @@ class CommitStream:
             raise UndefinedObjectError(f'publication "{dropped[0]}" does not exist', detail="It was dropped or renamed.", hint=hint)
         self._forms.use(new.catalog, new.database)
         self._relations.use(new.sources)
-        tables, moved = (Tables(self._relations), set[int]()) if new is old else await self._read_new_indexes(changes, old, new, until)
-        await self._read_rows(changes, self._relations.spans(moved), until)
+        if new is old:
+            await self._read_rows(changes, self._relations.spans, until)
+        parts = [Tables(self._relations)] if new is old else await self._read_parts(changes, old.catalog, new, until)
         if not changes.is_empty:
             await self._read_origins(changes, until)
-        return _Step(until, new, tables)
+        return _Step(until, new, parts)
 
     async def _read_versions(self, until: Timestamp) -> None:
         if until > self._versions_until:
@@ -200,37 +206,46 @@ class CommitStream:
         database = catalog.descriptor("database", self._database_id)
         if database is None:
             raise InvalidCatalogNameError("the database of the replication slot was dropped")
-        publications = [each for each in catalog.publications(self._database_id) if each.name in self._names]
+        publications, cuts = self._publications(catalog), await read_cuts(self._services.begin(read_ts=ts), catalog.version)
         names = frozenset([each.name for each in publications])
-        return _Version(catalog, database.name, names, sources_of(publications, catalog, self._database_id))
+        return _Version(catalog, database.name, names, sources_of(publications, catalog, catalog.tables(self._database_id)), cuts)
 
-    async def _read_new_indexes(self, changes: SortedChanges, old: _Version, new: _Version, ts: Timestamp) -> tuple[Tables, set[int]]:
-        """Read the tables that a transaction has created, emptied or written anew.  Also return the ids of those to read no further."""
-        begin, moved, former, truncated, restarts = self._services.begin, set[int](), dict[int, Relation](), list[int](), False
-        for table_id, source in new.sources.items():
-            table, was = source.table, old.catalog.table_by_id(table_id)
-            if was is not None and was.primary.index_id == table.primary.index_id:
-                if is_silent_fill(was, source):
-                    moved.add(table_id)
-                continue
-            moved.add(table_id)
-            if was is None or not is_rewritten(was, table):
-                await add_all_rows(changes, table, ts, begin)
-                if was is not None and "truncate" in source.filters and _is_emptied(source.shown, old.catalog):
-                    truncated.append(table_id)
-                    restarts |= _has_restarted(source.shown.table_id, old.catalog, new.catalog)
-            elif table_id in old.sources:
-                self._forms.use(old.catalog, old.database)
-                former[table_id] = Relation(old.sources[table_id], self._forms)
-                self._forms.use(new.catalog, new.database)
-                await add_differences(
-                    changes, former[table_id], self._relations[table_id], ts, begin, self._services.engine.spill_directory
-                )
-        if truncated:
-            changes.add(change_of(ts, Kind.TRUNCATE))
-        return Tables(self._relations, former, truncated, restarts), moved
+    def _publications(self, catalog: Catalog) -> list[PublicationDescriptor]:
+        return [each for each in catalog.publications(self._database_id) if each.name in self._names]
 
-    async def _read_rows(self, changes: SortedChanges, spans: Sequence[Span], until: Timestamp) -> None:
+    async def _read_parts(self, changes: SortedChanges, old: Catalog, new: _Version, ts: Timestamp) -> list[Tables]:
+        """Read a transaction that has changed the catalogue: the part before each of its cuts, and then the rest of all tables."""
+        parts, last, ended = list[Tables](), old, dict[int, tuple[TableDescriptor | None, int]]()
+        for part, cut in enumerate([*new.cuts, None]):
+            catalog, relations = (new.catalog, self._relations) if cut is None else self._at_cut(cut, last, new.database)
+            stored = list[TableDescriptor]()
+            for table in [each.table for table_id, each in relations.sources.items() if cut is None or cut.table_id == table_id]:
+                first, copy_id = ended.get(table.table_id) or (old.table_by_id(table.table_id), 0)
+                if copy_id or first is None or (first.rows_id != table.rows_id and not is_rewritten(first, table)):
+                    async for previous, value in differences(table, copy_id, partial(self._services.begin, read_ts=ts)):
+                        changes.add(row_change(ts, table.table_id, previous, value, part))
+                elif first.rows_id == table.rows_id and table.table_id not in ended and not is_filled(first, table):
+                    stored.append(table)
+            await self._read_rows(changes, _spans_of(stored), ts, part)
+            if emptied := {table_id: each.shown.table_id for table_id, each in relations.sources.items() if _is_emptied(each, last)}:
+                changes.add(change_of(ts, Kind.TRUNCATE, part=part))
+            parts.append(Tables(relations, list(emptied), any(_has_restarted(each, last, catalog) for each in emptied.values())))
+            if cut is not None:
+                ended[cut.table_id] = (catalog.table_by_id(cut.table_id), cut.copy_id if cut.is_followed else 0)
+            last = catalog
+        return parts
+
+    def _at_cut(self, cut: Cut, last: Catalog, database: str) -> tuple[Catalog, "_Relations"]:
+        """Return the catalogue at a cut, with its table and those that have changed since the last one."""
+        news, forms = decoded_rows(cut.rows), copy(self._forms)
+        catalog, relations = last.changed({key: (None, new) for key, new in news.items()}), _Relations(forms)
+        tables = map(catalog.table_by_id, sorted({cut.table_id, *[number for kind, number in news if kind == "table"]}))
+        own = [each for each in tables if each is not None and each.database_id == self._database_id]
+        forms.use(catalog, database)
+        relations.use(sources_of(self._publications(catalog), catalog, own))
+        return catalog, relations
+
+    async def _read_rows(self, changes: SortedChanges, spans: Sequence[Span], until: Timestamp, part: int = 0) -> None:
         prefix, table_id = b"\xff", 0
         if not spans:
             return
@@ -243,8 +258,7 @@ class CommitStream:
                     if not key.startswith(prefix):
                         _, table_id, _, length = decode_index_prefix(key)
                         prefix = key[:length]
-                    kind = Kind.DELETE if value is None else Kind.INSERT if previous is None else Kind.UPDATE
-                    changes.add(change_of(ts, kind, table_id, previous, value))
+                    changes.add(row_change(ts, table_id, previous, value, part))
                 await trio.lowlevel.checkpoint()
 
     async def _read_origins(self, changes: SortedChanges, until: Timestamp) -> None:
@@ -267,30 +281,31 @@ class _Relations(dict[int, Relation]):
 
     def __init__(self, forms: ValueForms) -> None:
         self._forms = forms
-        self._sources: dict[int, Source] = {}
-        self._spans: list[tuple[Span, int]] = []
+        self.sources: dict[int, Source] = {}
+        self.spans: list[Span] = []
 
     def use(self, sources: dict[int, Source]) -> None:
-        if sources is not self._sources:
+        if sources is not self.sources:
             for table_id in [table_id for table_id, relation in self.items() if sources.get(table_id) != relation.source]:
                 del self[table_id]
-            tables = [each.table for each in sources.values()]
-            spans = [(prefix_span(index_prefix(each.database_id, each.table_id, each.primary.index_id)), each.table_id) for each in tables]
-            self._sources, self._spans = sources, sorted(spans)
-
-    def spans(self, without: Collection[int]) -> list[Span]:
-        """Return the spans of the rows of all tables but some, ascending."""
-        return [span for span, table_id in self._spans if table_id not in without]
+            self.sources, self.spans = sources, _spans_of([each.table for each in sources.values()])
 
     def __missing__(self, table_id: int) -> Relation:
-        relation = self[table_id] = Relation(self._sources[table_id], self._forms)
+        relation = self[table_id] = Relation(self.sources[table_id], self._forms)
         return relation
 
 
-def _is_emptied(shown: TableDescriptor, old: Catalog) -> bool:
-    """Tell whether TRUNCATE of a table has also named the table as which it is shown."""
-    key, was = shown.partition_key, old.table_by_id(shown.table_id)
-    return key is None or key.truncations > (0 if was is None or was.partition_key is None else was.partition_key.truncations)
+def _spans_of(tables: Iterable[TableDescriptor]) -> list[Span]:
+    return sorted([prefix_span(index_prefix(each.database_id, each.table_id, each.primary.index_id)) for each in tables])
+
+
+def _is_emptied(source: Source, old: Catalog) -> bool:
+    """Tell whether a published TRUNCATE has emptied a table, and has also named the table as which it is shown."""
+    table, key, was = source.table, source.shown.partition_key, old.table_by_id(source.table.table_id)
+    if was is None or was.rows_id == table.rows_id or is_rewritten(was, table) or "truncate" not in source.filters:
+        return False
+    root = old.table_by_id(source.shown.table_id)
+    return key is None or key.truncations > (0 if root is None or root.partition_key is None else root.partition_key.truncations)
 
 
 def _has_restarted(table_id: int, old: Catalog, new: Catalog) -> bool:

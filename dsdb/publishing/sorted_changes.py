@@ -29,17 +29,15 @@ CHUNK_BYTES = 128 << 10
 
 
 class Kind(enum.IntEnum):
-    """What a change is.  A transaction has them in this order, but updates and inserts go table by table."""
+    """What a change is.  Each part of a transaction has them in this order, but updates and inserts go table by table."""
 
     ORIGIN = 0
     """Its first value is the key of a subscription's position, and its second one the stored position."""
     TRUNCATE = 1
-    """Stands for all tables that the transaction has emptied."""
-    REPLACED = 2
-    """A row of the table before it was written anew, which no later row equals."""
-    DELETE = 3
-    UPDATE = 4
-    INSERT = 5
+    """Stands for all tables that were emptied."""
+    DELETE = 2
+    UPDATE = 3
+    INSERT = 4
 
 
 Change: TypeAlias = tuple[int, int, int, int, bytes | None, bytes | None]
@@ -49,15 +47,22 @@ _order = itemgetter(0, 1)
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Change]).decode
 _TABLES = 1 << 40
+PART_RANKS = 8 * _TABLES
+"""The ranks of one part of a transaction (`dsdb.sql.catalog.published_cuts`)."""
 
 
-def change_of(ts: int, kind: Kind, table_id: int = 0, old: bytes | None = None, new: bytes | None = None) -> Change:
+def change_of(ts: int, kind: Kind, table_id: int = 0, old: bytes | None = None, new: bytes | None = None, part: int = 0) -> Change:
     """Return a change with its rank.
 
     Deletes come first, because they free unique values.  Older tables are mostly the parents, so they lose rows last and get them first.
     """
     rank = kind * _TABLES - table_id if kind < Kind.UPDATE else Kind.UPDATE * _TABLES + 2 * table_id + (kind is Kind.INSERT)
-    return ts, rank, kind, table_id, old, new
+    return ts, part * PART_RANKS + rank, kind, table_id, old, new
+
+
+def row_change(ts: int, table_id: int, old: bytes | None, new: bytes | None, part: int) -> Change:
+    """Return the change of a row between two stored values."""
+    return change_of(ts, Kind.DELETE if new is None else Kind.INSERT if old is None else Kind.UPDATE, table_id, old, new, part)
 
 
 class SortedChanges:

@@ -1,6 +1,6 @@
 """Decides, for one version of the catalogue, which changes of which tables some publications send together."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from dsdb.sql.bind.definitions.publications import row_filter
@@ -33,10 +33,10 @@ class Source(NamedTuple):
         return self.shown.replica_identity == FULL_IDENTITY or not identity or not identity <= set(self.columns)
 
 
-def sources_of(publications: Sequence[PublicationDescriptor], catalog: Catalog, database_id: int) -> dict[int, Source]:
-    """Return the published tables that store rows, by id.  Raises FeatureNotSupportedError if the column lists of a table differ."""
+def sources_of(publications: Sequence[PublicationDescriptor], catalog: Catalog, tables: Iterable[TableDescriptor]) -> dict[int, Source]:
+    """Return those of some tables that are published and store rows, by id.  Raises FeatureNotSupportedError if column lists differ."""
     sources: dict[int, Source] = {}
-    for table in catalog.tables(database_id) if publications else ():
+    for table in tables if publications else ():
         found = [(each, published) for each in publications if (published := published_by(each, table, catalog)) is not None]
         if found and table.partition_key is None:
             sources[table.table_id] = _source(table, found, catalog)

@@ -1,6 +1,7 @@
 """Encodes sorted changes as transactions of pgoutput.
 
     Begin ▸ Origin ▸ Truncate ▸ all deletes ▸ for each table: its updates (`update_order`), then its inserts ▸ Commit
+                     └─ once for each part, if schema changes have cut the transaction ─────────────────────┘
 
 A transaction that has committed at timestamp T has the position T, and ends at T + 1.
 
@@ -18,7 +19,7 @@ from typing import NamedTuple, TypeAlias
 
 from dsdb.protocol.postgres.replication_messages import begin_message, commit_message, origin_message, truncate_message
 from dsdb.publishing.relations import Header, Relation
-from dsdb.publishing.sorted_changes import CHANGE_BYTES, Change, Kind, SortedChanges
+from dsdb.publishing.sorted_changes import CHANGE_BYTES, PART_RANKS, Change, Kind, SortedChanges
 from dsdb.publishing.update_order import Step, in_safe_order, moves_entries
 from dsdb.sql.catalog.jobs.subscriptions import origin_of
 from dsdb.sql.table.table_rows import Row
@@ -37,11 +38,9 @@ _FIRST_ID, _IDS = 3, 2**32 - 3
 
 
 class Tables(NamedTuple):
-    """What the changes of one read refer to.  Only a transaction that has changed the catalogue has more than `relations`."""
+    """What the changes of one read refer to.  A transaction that has changed the catalogue has one for each of its parts."""
 
     relations: Mapping[int, Relation]
-    former: Mapping[int, Relation] = {}
-    """The tables that were written anew, as they were before."""
     truncated: Sequence[int] = ()
     restarts_identity: bool = False
 
@@ -59,9 +58,9 @@ class TransactionEncoder:
         self._has_begun = False
         self._origin: bytes | None = None
 
-    def pieces(self, changes: Iterable[Change], tables: Tables) -> Iterator[Messages]:
+    def pieces(self, changes: Iterable[Change], parts: Sequence[Tables]) -> Iterator[Messages]:
         """Yield the messages for some whole transactions, a few at a time.  A piece may be empty.  Raises SqlErrors."""
-        for count, _ in enumerate(self._encode(changes, tables), start=1):
+        for count, _ in enumerate(self._encode(changes, parts), start=1):
             if self._bytes >= PIECE_BYTES or count % PIECE_CHANGES == 0:
                 yield self._take()
         yield self._take()
@@ -70,9 +69,10 @@ class TransactionEncoder:
         messages, self._messages, self._bytes = self._messages, [], 0
         return messages
 
-    def _encode(self, changes: Iterable[Change], tables: Tables) -> Iterator[None]:
+    def _encode(self, changes: Iterable[Change], parts: Sequence[Tables]) -> Iterator[None]:
         """Add the messages, and yield after each change."""
-        for (ts, kind, table_id), group in groupby(changes, itemgetter(0, 2, 3)):
+        for (ts, rank, kind, table_id), group in groupby(changes, itemgetter(0, 1, 2, 3)):
+            tables = parts[rank // PART_RANKS]
             if ts != self._ts:
                 self._commit()
                 self._ts, self._origin = ts, None
@@ -81,7 +81,7 @@ class TransactionEncoder:
                 self._origin = origin_message(*origin_of(key or b"", value or b""))
             elif kind == Kind.TRUNCATE:
                 self._truncate(tables)
-            elif self._is_left_out(relation := (tables.former if kind == Kind.REPLACED else tables.relations)[table_id]):
+            elif self._is_left_out(relation := tables.relations[table_id]):
                 yield from (None for _ in group)
             elif kind == Kind.UPDATE:
                 yield from self._updates(relation, group)

@@ -2,6 +2,7 @@
 
     system_key("catalog", "version")            the version, to which each change adds one, and the format (`catalog_format`)
     system_key("catalog", "changes")            which descriptors the latest versions changed, so that a node reads only these
+    system_key("catalog", "cuts")               the cuts of the last version that had any (`published_cuts`)
     system_key("next_id", "descriptor")         next id of a role, database, schema, table or sequence
     system_key("role" | "database" | "schema" | "table" | "sequence", id)     descriptors, as MessagePack
     system_key(kind, id)                        those of the MEMBER_KINDS, which have no rows for their names
@@ -20,7 +21,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -49,6 +50,7 @@ from dsdb.storage.keys import prefix_span, system_key
 
 VERSION_KEY = system_key("catalog", "version")
 CHANGES_KEY = system_key("catalog", "changes")
+CUTS_KEY = system_key("catalog", "cuts")
 CHANGES_MAX = 512
 """Length of the list of changes, in descriptors.  A node that is further behind reads the whole catalogue."""
 NEXT_ID_KEY = system_key("next_id", "descriptor")
@@ -72,19 +74,57 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
 _decode_changes = msgspec.msgpack.Decoder(tuple[VersionChange, ...]).decode
 
 
+Rows: TypeAlias = tuple[tuple[str, int, bytes | None], ...]
+"""Kind, id and stored value of some descriptors; None for one that is gone."""
+
+
 class NewVersion(msgspec.Struct, frozen=True, array_like=True):
-    """All that a version has changed, so that a node which has the one before need not read it.  rows: kind, id and stored value."""
+    """All that a version has changed, so that a node which has the one before need not read it."""
 
     version: int
     format: int
-    rows: tuple[tuple[str, int, bytes | None], ...]
+    rows: Rows
 
     def applied_to(self, known: Catalog) -> Catalog:
         """Return this version, given the one before it.  Raises NewerCatalogError."""
         assert known.version + 1 == self.version, (known.version, self.version)
         check_format(self.format)
-        news = {(kind, number): None if value is None else _decoded(_DECODERS[kind], value, kind) for kind, number, value in self.rows}
+        news = decoded_rows(self.rows)
         return known.later(self.version, _latest((*known.recent, VersionChange(self.version, tuple(news)))), news, self.format)
+
+
+class Cut(msgspec.Struct, array_like=True):
+    """The end of one part of a transaction's writes to a table (`published_cuts`)."""
+
+    table_id: int
+    rows_id: int
+    """The index that has this part."""
+    rows: Rows
+    """The transaction's schema changes since its last cut of any table."""
+    copy_id: int = 0
+    """If a rewrite follows: an index with the rows as that has left them."""
+    is_followed: bool = False
+    """Whether the table may have been written after it."""
+
+
+_decode_cuts = msgspec.msgpack.Decoder(tuple[int, tuple[Cut, ...]]).decode
+
+
+def stored_rows(news: Mapping[tuple[str, int], object]) -> Rows:
+    """Encode descriptors, by kind and id."""
+    return tuple([(kind, number, None if new is None else _encode(new)) for (kind, number), new in news.items()])
+
+
+def decoded_rows(rows: Rows) -> dict[tuple[str, int], Any]:
+    """Undo `stored_rows`.  Raises CorruptionError."""
+    return {(kind, number): None if value is None else _decoded(_DECODERS[kind], value, kind) for kind, number, value in rows}
+
+
+async def read_cuts(txn: Transaction, version: int) -> Sequence[Cut]:
+    """Read the cuts of the transaction that has committed the version that `txn` sees."""
+    [stored] = await txn.get([CUTS_KEY])
+    of_version, cuts = (0, ()) if stored is None else _decoded(_decode_cuts, stored, "list of cuts")
+    return cuts if of_version == version else ()
 
 
 async def lock_catalog(txn: Transaction, known: Catalog | None) -> Catalog:
@@ -213,6 +253,7 @@ def write_changes(
     *,
     marks: Mapping[tuple[str, int], Fence | TableWatch | None] | None = None,
     least_format: int = FIRST_FORMAT,
+    cuts: Sequence[Cut] = (),
 ) -> NewVersion:
     """Write changes, and the next version, to the transaction that has read the catalogue.  Return that version.
 
@@ -222,7 +263,7 @@ def write_changes(
     news: dict[tuple[str, int], object] = {key: new for key, (_, new) in changes.items()}
     news.update(marks or {})
     news.update({("fence", number): None for kind, number in changes if kind == "table" and number in catalog.fences})
-    rows = tuple([(kind, number, None if new is None else _encode(new)) for (kind, number), new in news.items()])
+    rows = stored_rows(news)
     for kind, number, value in rows:
         if value is None:
             txn.delete(system_key(kind, number))
@@ -247,6 +288,8 @@ def write_changes(
     format = needed_format(changes, max(catalog.format, least_format))
     txn.put(VERSION_KEY, _encode(version if format == FIRST_FORMAT else (version, format)))
     txn.put(CHANGES_KEY, _encode(_latest((*catalog.recent, VersionChange(version, tuple(news))))))
+    if cuts:
+        txn.put(CUTS_KEY, _encode((version, cuts)))
     return NewVersion(version, format, rows)
 
 

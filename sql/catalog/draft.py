@@ -17,7 +17,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_rows import NewVersion, write_changes
+from dsdb.sql.catalog.catalog_rows import Cut, NewVersion, write_changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
@@ -25,9 +25,11 @@ from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive, enforces
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.published_tables import sent_as
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog.row_layouts import is_rewritten
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
@@ -70,6 +72,9 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
     own_sequences: frozenset[int] = frozenset()
     base_version: int = -1
     """The stored version to which `catalog` adds the changes; negative if that is not known."""
+    cuts: tuple[Cut, ...] = ()
+    uncut: frozenset[tuple[str, int]] = frozenset()
+    """For publications (`published_cuts`): its cuts, and the keys of the descriptors that it has changed since the last one."""
 
     def edited(self, editor: CatalogEditor) -> "CatalogDraft":
         """Return the draft with an editor's changes added."""
@@ -83,10 +88,10 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         made = [number for (kind, number), (old, _) in editor.changes.items() if kind == "sequence" and old is None]
         catalog = self.catalog.changed(edited)
         check_indexed_routines(self.catalog, catalog, changed_code(edited))
-        return CatalogDraft(
+        return msgspec.structs.replace(
+            self,
             catalog=catalog,
             changes=changes,
-            base_version=self.base_version,
             discarded=(*self.discarded, *editor.discarded),
             own_sequences=self.own_sequences.union(made, (sequence.sequence_id for sequence in editor.restarted)),
         )
@@ -129,6 +134,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
                 _check_empty(old, catalog.changed({key: change for key, change in self.changes.items() if key[0] != "schema"}))
         _check_public(self.changes, applied)
         _check_views(self.changes, applied)
+        _check_rewrites(self.changes, self.catalog, applied)
         _check_needs(self.changes, self.catalog, applied, others)
         check_indexed_routines(catalog, applied, changed_code(self.changes))
         indexed = {new.database_id for _, new in self.changes.values() if isinstance(new, TableDescriptor) and has_indexed_routines(new)}
@@ -160,7 +166,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
 
     def write(self, txn: Transaction, catalog: Catalog, format: int) -> NewVersion:
         """Write the changes to the transaction that has read `catalog`, after `onto` has accepted it.  Return the next version."""
-        return write_changes(txn, catalog, self.changes, dict.fromkeys(self.discarded), least_format=format)
+        return write_changes(txn, catalog, self.changes, dict.fromkeys(self.discarded), least_format=format, cuts=self.cuts)
 
 
 def empty_draft(catalog: Catalog) -> CatalogDraft:
@@ -246,6 +252,15 @@ def is_in_public(held: InSchema) -> bool:
     if isinstance(held, Member) and not held.IS_IN_SCHEMA:
         return False
     return not held.schema_id and not (isinstance(held, ExtensionDescriptor) and held.is_in_catalog)
+
+
+def _check_rewrites(changes: Changes, drafted: Catalog, applied: Catalog) -> None:
+    """Check that nobody has published a rewritten table meanwhile.  It has no cut, so a stream would miss the writes beside the rewrite."""
+    for old, new in changes.values():
+        if not isinstance(old, TableDescriptor) or not isinstance(new, TableDescriptor):
+            continue
+        if is_rewritten(old, new) and sent_as(new, applied) and not sent_as(new, drafted):
+            raise SerializationError(f'could not serialize access: table "{new.name}" was published meanwhile', hint=_AGAIN)
 
 
 def _check_views(changes: Changes, applied: Catalog) -> None:

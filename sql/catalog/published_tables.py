@@ -35,6 +35,18 @@ def published_by(publication: PublicationDescriptor, table: TableDescriptor, cat
     return Published(shown, None if _is_implied(publication, shown, catalog) else publication.listed.get(shown.table_id))
 
 
+def sent_as(table: TableDescriptor, catalog: CatalogSnapshot) -> tuple[object, ...]:
+    """Return, for each publication of a table, all that decides which of its changes are sent and under which name."""
+    found: list[object] = []
+    for each in catalog.publications(table.database_id):
+        if (published := published_by(each, table, catalog)) is not None:
+            shown, listed = published
+            schema = catalog.schema_by_id(shown.schema_id) if shown.schema_id else None
+            chosen = ((), None) if listed is None else (listed.columns, listed.condition)
+            found.append((each.publication_id, each.commands, schema and schema.name, shown.name, chosen))
+    return tuple(found)
+
+
 def _is_implied(publication: PublicationDescriptor, table: TableDescriptor, catalog: CatalogSnapshot) -> bool:
     """Tell whether ALL TABLES or TABLES IN SCHEMA includes a table."""
     is_named = publication.has_all_tables or ListedSchema(table.schema_id) in publication.schemas

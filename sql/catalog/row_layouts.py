@@ -53,6 +53,11 @@ def known_layouts(table: TableDescriptor) -> tuple[RowLayout, ...]:
     return (row_layout(table), *table.layouts)
 
 
+def is_rewritten(old: TableDescriptor, new: TableDescriptor) -> bool:
+    """Tell whether a table was written anew between two versions.  Unlike TRUNCATE, a rewrite forgets the layouts of the old rows."""
+    return old.rows_id != new.rows_id and all(layout.layout_id != old.layout_id for layout in known_layouts(new))
+
+
 def with_columns(table: TableDescriptor, columns: Iterable[ColumnDescriptor]) -> TableDescriptor:
     """Return a table with other columns, and a layout for them.  Its rows keep their old layouts."""
     chosen = tuple(columns)

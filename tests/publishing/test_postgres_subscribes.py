@@ -124,7 +124,7 @@ def test_a_subscriber_copies_and_follows(node: Server, postgres: PostgresServer,
         for statements in CHANGES:
             if statements.startswith("ALTER"):
                 catch_up()
-                target.execute("ALTER TABLE users ALTER age TYPE BIGINT")
+                target.execute(statements)
             source.execute(statements)
         catch_up()
         assert rows(target, "chosen") == [("(4,four,)",), ("(6,odd,)",)]

@@ -20,6 +20,29 @@ from tests.node.hosts import Host, Hosts, simulate
 from tests.publishing.consumer import Connection, Consumer, RefusedError, connect
 from tests.session.postgres_client import query
 
+CUT_SCHEMA = """
+    CREATE TABLE t (k INT, id INT, PRIMARY KEY (k, id)) PARTITION BY LIST (k); CREATE TABLE one PARTITION OF t FOR VALUES IN (1);
+    CREATE TABLE two PARTITION OF t FOR VALUES IN (2); CREATE TABLE a (id INT PRIMARY KEY); CREATE SCHEMA s;
+    CREATE PUBLICATION p FOR TABLE t, a WITH (publish_via_partition_root)"""
+_DETACH, _ATTACH = "ALTER TABLE t DETACH PARTITION two", "ALTER TABLE t ATTACH PARTITION two FOR VALUES IN (2)"
+_LEAVE, _JOIN = "ALTER PUBLICATION p DROP TABLE a", "ALTER PUBLICATION p ADD TABLE a"
+CUT_TRANSACTIONS = {
+    f"INSERT INTO t VALUES (2, 1); {_DETACH}; INSERT INTO t VALUES (1, 1)": ["insert t 2,1", "insert t 1,1"],
+    f"INSERT INTO two VALUES (2, 2); {_ATTACH}": [],
+    f"{_DETACH}; INSERT INTO two VALUES (2, 3); {_ATTACH}": [],
+    "INSERT INTO t VALUES (2, 4); TRUNCATE two; INSERT INTO t VALUES (2, 5)": ["insert t 2,4", "insert t 2,5"],
+    "INSERT INTO t VALUES (2, 6); DROP TABLE two; TRUNCATE t": ["insert t 2,6", "truncate t"],
+    "CREATE TABLE two PARTITION OF t DEFAULT; INSERT INTO t VALUES (3, 1); DROP TABLE two": ["insert t 3,1"],
+    f"INSERT INTO a VALUES (1); {_LEAVE}": ["insert a 1"],
+    f"{_JOIN}; INSERT INTO a VALUES (2); {_LEAVE}": ["insert a 2"],
+    f"INSERT INTO a VALUES (3); {_JOIN}": [],
+    "INSERT INTO a VALUES (4); ALTER PUBLICATION p SET TABLE t, a WHERE (id > 4)": ["insert a 4"],
+    "INSERT INTO a VALUES (5); ALTER TABLE a RENAME TO b": ["insert a 5"],
+    "ALTER TABLE b ADD n INT; INSERT INTO b VALUES (6, 6); ALTER TABLE b SET SCHEMA s": ["insert b 6,6"],
+    "TRUNCATE s.b; INSERT INTO s.b VALUES (7, 7); DROP TABLE s.b CASCADE": ["truncate b", "insert b 7,7"],
+}
+"""With the changes that PostgreSQL 15 sends."""
+
 
 class Scene:
     """A node, a session, and a consumer of publication `p`."""
@@ -108,15 +131,59 @@ async def test_schema_changes_lose_no_row(scene: Scene) -> None:
     ) == [
         ["relation t d *id n", "insert t 1,1", "insert t 2,2"],
         ["relation t d *id n m", "update t 1,1,5"],
-        ["relation t d *id n m", "delete t 2,,", "relation t d *id n m", "insert t 2,3,"],
-        ["relation t d *id n m k", "update t 1,1,5,1", "update t 2,3,,2"],
-        ["truncate t restart", "insert t 1,a,,1"],
+        ["relation t d *id n m", "update t 2,3,"],
+        ["relation t d *id n m k", "truncate t restart", "insert t 1,a,,1"],
         ["relation u d one", "insert u 1"],
         ["relation v d *one", "insert v 2"],
     ]
-    await scene.sql.rows("ALTER PUBLICATION p SET (publish = insert)")
-    with refused("55000"):
-        await scene.sent("BEGIN; ALTER TABLE t ALTER n TYPE TEXT USING upper(n); COMMIT")
+
+
+@on_a_node
+async def test_a_rewrite_sends_only_the_writes_beside_it(scene: Scene) -> None:
+    await scene.follow("CREATE TABLE t (id INT PRIMARY KEY, n INT NOT NULL UNIQUE); CREATE PUBLICATION p FOR TABLE t")
+    await scene.sent("INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)")
+    cents = "ALTER TABLE t ALTER n TYPE INT USING n * 10"
+    assert await scene.sent(cents, f"BEGIN; {cents}; ALTER TABLE t ADD r FLOAT8 DEFAULT random(); ALTER TABLE t DROP r; COMMIT") == []
+    assert await scene.sent(
+        f"""UPDATE t SET n = 4 WHERE id = 1; {cents}; DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (4, 5);
+        {cents}; ALTER TABLE t ADD m INT; UPDATE t SET n = n + 1 WHERE id = 4; ALTER TABLE t DROP m""",
+        f"DO $$ BEGIN {cents}; DELETE FROM t WHERE id = 3; END $$",
+        f"BEGIN; SAVEPOINT s; DELETE FROM t; {cents}; ROLLBACK TO s; UPDATE t SET n = 6 WHERE id = 1; COMMIT",
+        f"{cents}; TRUNCATE t; INSERT INTO t VALUES (1, 1), (2, 2); {cents}",
+    ) == [
+        ["update t 1,4", "delete t 2,", "insert t 4,5", "update t 4,51"],
+        ["delete t 3,"],
+        ["update t 1,6"],
+        ["truncate t", "insert t 1,1", "insert t 2,2"],
+    ]
+    scene.consumer.tables["t"] = [{"id": "1", "n": "10"}, {"id": "2", "n": "20"}]
+    assert await scene.sent(
+        "DELETE FROM t WHERE id = 1; ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (n); UPDATE t SET id = 7"
+    ) == [["delete t 1,", "relation t d id *n", "update t 7,20"]]
+    scene.patch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 50)
+    scene.patch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 50)
+    await scene.sent("INSERT INTO t SELECT 0, generate_series(101, 300)")
+    sent = await scene.sent("DELETE FROM t WHERE n > 200; ALTER TABLE t ALTER id TYPE INT USING id + 1; UPDATE t SET id = 0 WHERE n > 130")
+    assert [len(changes) for changes in sent] == [100 + 70]
+
+
+@on_a_node
+async def test_a_rewrite_does_not_commit_past_a_new_publication(scene: Scene) -> None:
+    await scene.sql.rows("CREATE TABLE t (id INT PRIMARY KEY)")
+    await scene.sql.rows("BEGIN; ALTER TABLE t ALTER id TYPE TEXT; INSERT INTO t VALUES ('a')")
+    await (await connect(scene.hosts.network, scene.host.address)).rows("CREATE PUBLICATION p FOR ALL TABLES")
+    with refused("40001"):
+        await scene.sql.rows("COMMIT")
+
+
+@on_a_node
+async def test_writes_are_sent_as_their_table_was_published_then(scene: Scene) -> None:
+    await scene.follow(CUT_SCHEMA)
+    for text, expected in CUT_TRANSACTIONS.items():
+        assert [each for changes in await scene.sent(text) for each in changes if not each.startswith("relation")] == expected, text
+    for change in ("ALTER TABLE t DETACH PARTITION one", "ALTER TABLE t RENAME TO u", "ALTER PUBLICATION p SET (publish = insert)"):
+        with refused("0A000"):
+            await scene.sql.rows(f"INSERT INTO one VALUES (1, 8); {change}; INSERT INTO one VALUES (1, 9)")
 
 
 @on_a_node
@@ -129,7 +196,7 @@ async def test_a_column_that_a_job_fills_changes_no_row(scene: Scene) -> None:
 
 
 @on_a_node
-async def test_a_small_table_that_is_filled_in_place_sends_no_wrong_old_rows(scene: Scene) -> None:
+async def test_a_small_table_that_is_filled_in_place_sends_nothing(scene: Scene) -> None:
     await scene.follow(
         """CREATE TABLE t (id INT PRIMARY KEY, n TEXT); CREATE TABLE keyless (n TEXT); ALTER TABLE keyless REPLICA IDENTITY FULL;
         CREATE PUBLICATION p FOR ALL TABLES"""
@@ -137,11 +204,7 @@ async def test_a_small_table_that_is_filled_in_place_sends_no_wrong_old_rows(sce
     await scene.sent("INSERT INTO t VALUES (1, '1'); INSERT INTO keyless VALUES ('1'), (NULL)")
     changes = ("ALTER TABLE {} ALTER n TYPE INT USING n::INT", "ALTER TABLE {} ADD m INT GENERATED ALWAYS AS (n + 1) STORED")
     assert await scene.sent(changes[0].format("t"), *[change.format("keyless") for change in changes]) == []
-    assert await scene.sent("ALTER TABLE keyless ADD k SERIAL", "ALTER TABLE t ADD k SERIAL") == [
-        ["relation t d *id n k", "update t 1,1,1"]
-    ]
-    await scene.sent("BEGIN; ALTER TABLE t ALTER n TYPE TEXT; INSERT INTO t VALUES (2, '2'); COMMIT")
-    assert scene.consumer.copy_of("t") == ["1 1 1", "2 2 2"]
+    assert await scene.sent("ALTER TABLE keyless ADD k SERIAL", "ALTER TABLE t ADD k SERIAL") == []
 
 
 @on_a_node

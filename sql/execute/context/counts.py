@@ -9,6 +9,7 @@ Not here: the counters (`dsdb.sql.ports.counters`), and the times of sessions (`
 from collections.abc import Sequence
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.published_cuts import note_write
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Execution, Services
@@ -58,6 +59,8 @@ class ScanCounter:
 
 def count_changes(execution: Execution, table: TableDescriptor, rows: int, inserted: int = 0, deleted: int = 0) -> None:
     """Note that a statement has changed rows of a table.  Those that it has neither inserted nor deleted are updated."""
+    if rows and execution.draft is not None:
+        note_write(execution.draft, table)
     execution.note_changed(table, rows, inserted - deleted)
     for counts in () if table.is_view or execution.is_replay else _counts_of(table, execution):
         counts.inserted += inserted

@@ -21,6 +21,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, Exclusion, empty_draft
+from dsdb.sql.catalog.published_cuts import edited_with_cuts
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.catalog.temporary import LiveSchemas
@@ -547,9 +548,10 @@ class Execution(msgspec.Struct, eq=False):
         if not editor.is_changed:
             return
         assert self.own_sequences is not None, "only within a transaction"
-        if self.session.transaction is not None:
-            self.session.transaction.deferred.check_changes(editor.changes.values())
-        self.draft = (self.draft or empty_draft(self.catalog)).edited(editor)
+        if (transaction := self.session.transaction) is not None:
+            transaction.deferred.check_changes(editor.changes.values())
+        written = self.written if transaction is None else self.written | transaction.written
+        self.draft = edited_with_cuts(self.draft or empty_draft(self.catalog), editor, written)
         self.catalog = self.draft.catalog
         for old, new in editor.changes.values():
             if old is None and isinstance(new, SequenceDescriptor):

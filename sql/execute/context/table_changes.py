@@ -19,18 +19,23 @@ from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
+import trio
 
 from dsdb.sql.bind.queries.change_functions import with_change
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.execute.context.services import TransactionStart
-from dsdb.sql.ports.transactions import LeafStage, StageRunner, VersionBatch
+from dsdb.sql.ports.transactions import LeafStage, StageRunner, Transaction, VersionBatch
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type
 from dsdb.storage.encoding.row_codec import decode_batches, decode_datum
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, key_after, prefix_span
 from dsdb.storage.timestamp import Timestamp
+
+PAGE_ROWS_MAX = 1_024
+PAGE_BYTES = 4 << 20
+"""Rows that `stored_pages` reads at once."""
 
 
 class ChangeKind(StrEnum):
@@ -166,6 +171,18 @@ class TableChanges:
         typed = [array if array.type == field.type else array.cast(field.type) for array, field in zip(arrays, self.schema)]
         row_ids = scanned.column(self._width) if scanned.num_columns > self._width else None
         return ChangedRows(pa.RecordBatch.from_arrays(typed, schema=self.schema), row_ids, key_at)
+
+
+async def stored_pages(prefix: bytes, reader: Callable[[], Transaction]) -> AsyncIterator[list[tuple[bytes, bytes]]]:
+    """Yield all rows of an index in order, a few MiB at a time, each with its key after the prefix.  Raises PortError."""
+    span, limit = prefix_span(prefix), 16
+    while rows := await reader().scan(span, limit=limit):
+        yield [(key[len(prefix) :], value) for key, value in rows]
+        if len(rows) < limit:
+            return
+        span = Span(key_after(rows[-1][0]), span.end)
+        limit = max(min(PAGE_ROWS_MAX, PAGE_BYTES // max([len(value) for _, value in rows])), 1)
+        await trio.lowlevel.checkpoint()
 
 
 async def stored_changes(

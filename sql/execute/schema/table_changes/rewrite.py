@@ -12,6 +12,7 @@ Invariants:
 import copy
 import re
 from collections.abc import Set
+from functools import partial
 
 import msgspec
 
@@ -19,13 +20,17 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.type_changes import bind_old_rows
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.published_cuts import last_cut
+from dsdb.sql.catalog.published_tables import sent_as
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
 from dsdb.sql.errors import CheckViolationError, ExclusionViolationError, NotNullViolationError, SqlError, UniqueViolationError
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
+from dsdb.sql.execute.context.table_changes import stored_pages
 from dsdb.sql.execute.objects.composite_changes import follow_table_change
 from dsdb.sql.execute.objects.ownership import check_changes
 from dsdb.sql.execute.plans.loads import Load
@@ -33,6 +38,7 @@ from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.schema.change_locks import add_to_draft
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
 from dsdb.sql.execute.writes.exclusions import check_exclusions
+from dsdb.storage.keys import index_prefix
 
 _replace = msgspec.structs.replace
 
@@ -68,7 +74,12 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root()))
     invoker.check_calls()
     found = await query.table(execution) if has_rows else None
-    editor.replace_table(old, _replace(new, version=old.version + 1))
+    # A stream finds the transaction's later writes by comparing the table with a copy.
+    needs_copy = not (execution.is_alone and execution.caller is None) and bool(
+        sent_as(old, editor.catalog) or sent_as(new, editor.catalog)
+    )
+    editor.replace_table(old, _replace(new, version=old.version + 1, next_index_id=new.next_index_id + needs_copy))
+    editor.discarded += [IndexGarbage(old.database_id, old.table_id, new.next_index_id)] * needs_copy
     check_changes(editor, execution.session)
     follow_table_change(old, new, editor, execution.session)
     await add_to_draft(editor, execution)
@@ -80,6 +91,8 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     target = Target(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
     load = Load(target, binder, [new.columns.index(column) for column in copied], assigned)
     invoker.check_calls()
+    if (cut := last_cut(execution.draft, table)) is not None and needs_copy:
+        cut.copy_id = new.next_index_id
     if found is None:
         return
     execution.note_job_rows(found.num_rows)
@@ -89,6 +102,17 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
             await check_exclusions(execution.queue.keys, None, execution)
     except SqlError as error:
         raise error_of_old_row(error) from error
+    if cut is not None and needs_copy:
+        await _copy_rows(table, cut.copy_id, execution)
+
+
+async def _copy_rows(table: TableDescriptor, index_id: int, execution: Execution) -> None:
+    txn, prefix = execution.txn, partial(index_prefix, table.database_id, table.table_id)
+    async for page in stored_pages(prefix(table.rows_id), lambda: txn):
+        for key, value in page:
+            txn.put(prefix(index_id) + key, value)
+        if txn.is_full:
+            await execution.flush()
 
 
 def _for_old_rows(table: TableDescriptor, alteration: Alteration, assigned: Set[str]) -> TableDescriptor:

@@ -1,0 +1,82 @@
+"""Cuts the writes of a transaction to a published table into parts, at the schema changes after which they would be sent otherwise.
+
+    UPDATE t ▸ cut ▸ ALTER TABLE t ALTER n TYPE … ▸ UPDATE t ▸ cut ▸ ALTER TABLE t RENAME … ▸ COMMIT
+
+All rows of a transaction have one timestamp, so a stream cannot see which came before a schema change.  The commit therefore stores each
+`Cut`, with the catalogue of its moment, and the stream sends each part under that (`dsdb.publishing.rewrites`).
+
+Invariants:
+- Each part of a table's writes is in a primary index of its own.  A write that would mix two parts is refused.
+- The rows that a rewrite writes belong to no part.
+"""
+
+from collections.abc import Set
+
+import msgspec
+
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.catalog_rows import Cut, stored_rows
+from dsdb.sql.catalog.code.publications import PublicationDescriptor
+from dsdb.sql.catalog.descriptors import SchemaDescriptor, TableDescriptor
+from dsdb.sql.catalog.draft import CatalogDraft
+from dsdb.sql.catalog.published_tables import sent_as
+from dsdb.sql.catalog.row_layouts import is_rewritten
+from dsdb.sql.catalog.temporary import has_temporary
+from dsdb.sql.errors import FeatureNotSupportedError
+
+
+def edited_with_cuts(draft: CatalogDraft, editor: CatalogEditor, written: Set[int]) -> CatalogDraft:
+    """Return a draft with an editor's changes, and the cuts that they need.  written: ids of the tables that were written before."""
+    edited, changes = draft.edited(editor), editor.changes
+    before, after = draft.catalog, edited.catalog
+    found = {each.table_id: each for kind, number in changes if kind == "table" for each in before.family(number)}
+    for old, new in changes.values():
+        if isinstance(changed := old or new, PublicationDescriptor | SchemaDescriptor) and _has_publications(
+            changed.database_id, before, after
+        ):
+            found |= {each.table_id: each for each in before.tables(changed.database_id)}
+    tables = [each for each in found.values() if each.partition_key is None and _needs_cut(each, draft, after, written)]
+    if not tables:
+        return msgspec.structs.replace(edited, uncut=draft.uncut.union(changes))
+    news = {key: before.descriptor(*key) for key in sorted(draft.uncut) if key[0] != "role"}
+    rows = stored_rows({key: new for key, new in news.items() if not has_temporary({key: (None, new)}, before)})
+    cuts = [Cut(table.table_id, table.rows_id, () if at else rows) for at, table in enumerate(tables)]
+    return msgspec.structs.replace(edited, cuts=(*draft.cuts, *cuts), uncut=frozenset(changes))
+
+
+def _has_publications(database_id: int, *versions: Catalog) -> bool:
+    return any(each.publications(database_id) for each in versions)
+
+
+def _needs_cut(table: TableDescriptor, draft: CatalogDraft, after: Catalog, written: Set[int]) -> bool:
+    first, _ = draft.changes.get(("table", table.table_id), (table, None))
+    new, last = after.table_by_id(table.table_id), last_cut(draft, table)
+    moves = new is not None and new.rows_id != table.rows_id
+    has_changes = table.table_id in written or (isinstance(first, TableDescriptor) and first.rows_id != table.rows_id)
+    if not (has_changes or last or (new is not None and is_rewritten(table, new))):
+        return False
+    was, will = sent_as(table, draft.catalog), () if new is None else sent_as(new, after)
+    if first is None and last is None and (not was or (new is None and table.partition_of is None)):
+        return False  # no subscriber has this new table yet: it is sent whole, or not at all
+    if moves:
+        return bool(was or will or last)
+    return was != will and not (last is not None and last.copy_id and not last.is_followed)
+
+
+def last_cut(draft: CatalogDraft | None, table: TableDescriptor) -> Cut | None:
+    """Return the latest cut of a table."""
+    return next((cut for cut in reversed(draft.cuts if draft else ()) if cut.table_id == table.table_id), None)
+
+
+def note_write(draft: CatalogDraft, table: TableDescriptor) -> None:
+    """Note that a statement has changed rows of a table.  Raises FeatureNotSupportedError."""
+    if (cut := last_cut(draft, table)) is None:
+        return
+    if cut.rows_id == table.rows_id:
+        raise FeatureNotSupportedError(
+            f'cannot write to table "{table.name}" both before and after a change of how it is published',
+            detail="The transaction has changed its name, its parent or its publications, and subscribers could not tell the writes apart.",
+            hint="Make that change before all writes to the table or after them, or commit first.",
+        )
+    cut.is_followed = True
