@@ -39,3 +39,16 @@ def test_a_worker_that_restarts_is_awaited_only_while_it_advances(step: int, mon
     else:
         with pytest.raises(MigrationError, match="does not advance: it is down"):
             stream.wait_copied([])
+
+
+@pytest.mark.parametrize("rows_max", [50, 1_000])
+def test_a_copy_without_an_error_is_awaited_only_while_it_gets_further(rows_max: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    states = iter([Status(applied=n, is_copying=True, copied_rows=n % rows_max) for n in range(1_000)])
+    stream = Stream("s", publisher=Server("", is_dsdb=True), subscriber=Server("", is_dsdb=False))
+    monkeypatch.setattr(stream, "_status", lambda: next(states, Status(copied_rows=7)))
+    monkeypatch.setattr("dsdb.cli.migrate.stream.time", SimpleNamespace(sleep=lambda _: None, monotonic=itertools.count(1).__next__))
+    if rows_max == 1_000:
+        assert stream.wait_copied([]) == 7
+    else:
+        with pytest.raises(MigrationError, match="has not advanced for 300 s"):
+            stream.wait_copied([])

@@ -20,7 +20,10 @@ PATIENCE_S = 60.0
 """How long a subscription may have a passing error, or a server may not answer, before a wait fails."""
 FAILURE_PATIENCE_S = 12.0
 """The same for a conflict.  dsdb shows one until its next attempt, also if the cause is gone."""
+COPY_PATIENCE_S = 300.0
+"""How long a first copy may show neither an error nor new rows.  PostgreSQL shows no error of the workers that copy."""
 _POLL_S_MIN, _POLL_S_MAX = 0.02, 0.5
+_VERSION_OF_COPY_PROGRESS = 14
 _OBJECT_IN_USE, _INSUFFICIENT_PRIVILEGE = "55006", "42501"
 
 
@@ -57,6 +60,8 @@ class Stream:
         """When the present series of problems began.  Only progress ends it, because a worker that fails also runs now and then."""
         self._furthest = (0, 0, 0)
         """The most progress that a status has shown."""
+        self._copied: tuple[tuple[int, int], float] | None = None
+        """During a first copy: the most tables and rows that a status has shown, and since when."""
 
     def start(self, tables: Sequence[Relation]) -> None:
         """Begin with a copy of the tables, or go on.  Tables that are new are added and copied."""
@@ -191,7 +196,24 @@ class Stream:
         if status.problem and now - (self._troubled_since or now) > (FAILURE_PATIENCE_S if status.has_failed else PATIENCE_S):
             hint = "Remove the cause, and run dsdb migrate without options."
             raise MigrationError(f"the subscription of {self._subscriber.name} does not advance: {status.problem}", hint=hint)
+        if not status.problem:
+            self._check_copy(status, now)
         return status
+
+    def _check_copy(self, status: Status, now: float) -> None:
+        """Raise MigrationError if a first copy stands still.  The position does not count, because other tables move it."""
+        copied = (status.copied_tables, status.copied_rows)
+        if not status.is_copying:
+            self._copied = None
+        elif self._copied is None or copied > self._copied[0]:
+            self._copied = (copied, now)
+        elif now - self._copied[1] > COPY_PATIENCE_S:
+            name = self._subscriber.name
+            raise MigrationError(
+                f"the first copy to {name} has not advanced for {COPY_PATIENCE_S:.0f} s",
+                hint=f"The log of {name} may say why; open transactions and locks at {self._publisher.name} also hold it up. "
+                "The subscription keeps trying. Remove the cause, and run dsdb migrate without options.",
+            )
 
     def _status(self) -> Status:
         subscriber = self._subscriber
@@ -199,9 +221,11 @@ class Stream:
             columns = "state, error, applied_lsn::text, copied_rows, copied_tables, tables"
             found = subscriber.rows(f"SELECT {columns} FROM system.subscriptions WHERE name = '{self._name}'")
         else:
+            copying = "SELECT coalesce(sum(tuples_processed), 0)::bigint FROM pg_stat_progress_copy JOIN pg_stat_subscription USING (pid)"
+            copied = f"({copying} WHERE subname = '{self._name}')" if subscriber.version >= _VERSION_OF_COPY_PROGRESS else "0"
             found = subscriber.rows(f"""
                 SELECT CASE WHEN NOT subenabled THEN 'disabled' WHEN w.pid IS NULL THEN 'retrying' ELSE 'following' END,
-                    'its worker does not run; the log of PostgreSQL says why', w.latest_end_lsn::text, 0,
+                    'its worker does not run; the log of PostgreSQL says why', w.latest_end_lsn::text, {copied},
                     count(r.srrelid) FILTER (WHERE r.srsubstate IN ('s', 'r')), count(r.srrelid)
                 FROM pg_subscription s LEFT JOIN pg_stat_subscription w ON w.subid = s.oid AND w.relid IS NULL
                 LEFT JOIN pg_subscription_rel r ON r.srsubid = s.oid WHERE s.subname = '{self._name}' GROUP BY 1, 3""")
