@@ -248,6 +248,19 @@ class CatalogLeases(NodeLease):
                 hint="Upgrade these nodes, or decommission those that will not come back.",
             )
 
+    async def raise_format(self, what: str, format: int, *, committed: Callable[[], None] | None = None) -> None:
+        """Keep older nodes out of the cluster for good, unless that is done.  The caller holds no catalogue.
+
+        Raises as `check_versions` and `change` do.
+        """
+
+        async def edit(editor: CatalogEditor) -> None:
+            editor.least_format = format
+
+        if self._stored is None or self._stored.format < format:
+            await self.check_versions(what, format, is_final=True)
+            await self.change(edit, committed=committed)
+
     # Ids.
 
     async def take_id(self) -> int:

@@ -5,7 +5,6 @@ from typing import TypeVar
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
-from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.cluster_settings import ClusterSetting, cluster_setting
 from dsdb.sql.errors import InvalidParameterError, UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.cluster_rows import cluster_setting_rows, cluster_settings
@@ -115,13 +114,8 @@ async def _raise_version(setting: ClusterSetting, text: str | None, execution: E
     version, catalogs = 0 if text is None else int(setting.read(text)), execution.services.catalogs
     if version < execution.catalog.format:
         raise UnchangeableSettingError(f'cluster setting "{setting.name}" cannot be lowered or reset', hint=setting.description)
-
-    async def edit(editor: CatalogEditor) -> None:
-        editor.least_format = version
-
     execution.release_catalog()
-    await catalogs.check_versions(f"version {version} of the cluster is", version, is_final=True)
-    await catalogs.change(edit, committed=execution.session.note_commit)
+    await catalogs.raise_format(f"version {version} of the cluster is", version, committed=execution.session.note_commit)
 
 
 async def _translate_refusal(command: Awaitable[T]) -> T:

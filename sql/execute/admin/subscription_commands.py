@@ -135,6 +135,7 @@ class _Command:
             put_origin(txn, row.subscription_id, origin)
             await self._commit(txn)
 
+        await self._services.catalogs.raise_format("subscriptions are", 4)
         await retried(insert)
 
     async def alter(self) -> None:

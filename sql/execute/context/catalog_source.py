@@ -71,6 +71,9 @@ class CatalogSource(Protocol):
     async def check_versions(self, what: str, format: int = ..., *, is_final: bool = ...) -> None:
         """Refuse a feature, as in "changefeeds are", while some nodes do not know a format of the cluster, by default the newest."""
 
+    async def raise_format(self, what: str, format: int, *, committed: Callable[[], None] | None = None) -> None:
+        """Do as `check_versions`, and then keep older nodes out for good.  The caller holds no catalogue."""
+
     async def take_id(self) -> int:
         """Return a new id for a database, table or sequence.  It is never reused."""
 
