@@ -44,7 +44,6 @@ WITH_POSTGRES_MODE = frozenset(
         "pgbench_default",
         "pgloader_sqlite",
         "pgmq_messages",
-        "synapse_chat",
     }
 )
 """Scripts with concurrent clients that repeat no transaction.  On dsdb, their databases get isolation_mode = 'postgres'."""
