@@ -5,9 +5,10 @@ lock each time, and keeps it for half a millisecond or until its call into C ret
 statements that run meanwhile, so the thread itself sleeps.  It does so in a profile hook, which any code reaches at its next call.
 """
 
+import contextlib
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 SLICE_S = 0.001
@@ -29,9 +30,23 @@ def run_with_pauses(work: Callable[[], T], pause_after: Callable[[float], float]
             time.sleep(min(pause_after(time.thread_time() - used_s), PAUSE_MAX_S))
             due, used_s = now() + SLICE_S, time.thread_time()
 
-    before = sys.getprofile()
-    sys.setprofile(pause)
-    try:
+    with profile_hook(pause):
         return work()
+
+
+@contextlib.contextmanager
+def profile_hook(hook: Callable[[object, str, object], object]) -> Iterator[None]:
+    """Call a hook at each call and return in this thread, as `sys.setprofile` does, but safely on all versions of Python."""
+    # Before Python 3.11.3, a generator that resumes under a profile hook shows freed objects to the garbage collector, which then
+    # crashes the process (CPython's issue 101975).  Any trace function prevents that.
+    needs_trace = sys.version_info < (3, 11, 3) and sys.gettrace() is None
+    if needs_trace:
+        sys.settrace(lambda *_: None)
+    before = sys.getprofile()
+    sys.setprofile(hook)
+    try:
+        yield
     finally:
         sys.setprofile(before)
+        if needs_trace:
+            sys.settrace(None)

@@ -1,7 +1,6 @@
 """The planner over time: it settles, makes few unnecessary moves, keeps every quorum, and does not reverse its own moves."""
 
 import random
-import sys
 from collections.abc import Callable
 
 import msgspec
@@ -9,6 +8,7 @@ import pytest
 
 from dsdb.coordinator.plan import plan
 from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState
+from dsdb.env.thread_pauses import profile_hook
 from dsdb.kv.ids import StoreId
 from tests.coordinator.simulation import World
 
@@ -132,12 +132,8 @@ def calls_of(work: Callable[[], object]) -> int:
         nonlocal calls
         calls += event == "call"
 
-    before = sys.getprofile()
-    sys.setprofile(count)
-    try:
+    with profile_hook(count):
         work()
-    finally:
-        sys.setprofile(before)
     return calls
 
 

@@ -1,7 +1,9 @@
 """The pacer, in simulated time: how long work pauses, and when it does not."""
 
+import gc
 import sys
 import time
+from collections.abc import Iterator
 
 import pytest
 import trio
@@ -142,3 +144,16 @@ def test_the_limit_of_slow_statements_follows_the_calm_seconds() -> None:
         for _ in range(seconds * PERIOD_BEATS):
             usual.note([0.001] * 95 + [tail_s] * 5)
         assert usual.slow_s == SLOW_TIMES * 0.03
+
+
+def test_pauses_do_not_show_the_garbage_collector_the_stale_stack_of_a_generator() -> None:
+    """Under a bare profile hook Python 3.11.2 does, and crashes if those objects have been freed."""
+    kept = object()
+
+    def resumed() -> Iterator[object]:
+        _ = [kept, (yield)]
+        yield gc.get_referents(generator)
+
+    generator = resumed()
+    next(generator)
+    assert not any(each is kept or each is gc.get_referents for each in thread_pauses.run_with_pauses(generator.__next__, lambda _: 0))

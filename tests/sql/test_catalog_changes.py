@@ -3,13 +3,13 @@
 import gc
 import itertools
 import random
-import sys
 from typing import Any
 
 import pytest
 import trio
 from msgspec.structs import replace
 
+from dsdb.env.thread_pauses import profile_hook
 from dsdb.sql.catalog import catalog_rows
 from dsdb.sql.catalog.catalog import Catalog, Fence, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -184,12 +184,9 @@ def test_creating_and_extending_a_table_takes_no_more_calls_beside_many_tables()
 
         async def calls(name: str) -> int:
             count = itertools.count()
-            sys.setprofile(lambda _, event, __: next(count) if event == "call" else None)
-            try:
+            with profile_hook(lambda _, event, __: next(count) if event == "call" else None):
                 await database.run(session, f"CREATE TABLE {name} {columns}")
                 await database.run(session, f"ALTER TABLE {name} ADD COLUMN more INT")
-            finally:
-                sys.setprofile(None)
             return next(count)
 
         await calls("first")
