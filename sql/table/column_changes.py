@@ -30,12 +30,15 @@ def comparable(array: pa.Array) -> pa.Array:
 
 def first_of_each(columns: Sequence[pa.Array]) -> pa.Array:
     """Return the number of the first row with each combination of values, in ascending order.  Arrays count as all different."""
-    numbers = pa.array(np.arange(len(columns[0])))
+    count = len(columns[0])
     if any(pa.types.is_nested(column.type) for column in columns):
-        return numbers
-    names = [f"c{at}" for at in range(len(columns))]
-    numbered = pa.table([*map(comparable, columns), numbers], names=[*names, "row"])
-    return pa.array(np.sort(numbered.group_by(names, use_threads=False).aggregate([("row", "min")]).column("row_min").to_numpy()))
+        return pa.array(np.arange(count))
+    # Arrow's own grouping prints a warning for each buffer that is not aligned, as those from other nodes are.
+    groups = firsts = np.zeros(count, np.int64)
+    for column in columns:
+        codes = comparable(column).dictionary_encode().indices.fill_null(count).to_numpy()
+        _, firsts, groups = np.unique(groups * (count + 1) + codes, return_index=True, return_inverse=True)
+    return pa.array(np.sort(firsts))
 
 
 def only_columns(rows: pa.RecordBatch, positions: Collection[int]) -> pa.RecordBatch:
