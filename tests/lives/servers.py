@@ -92,7 +92,7 @@ class Servers:
 
     def _tracebacks(self) -> list[str]:
         logs = [(node.store / "dsdb.log").read_text(errors="replace") for node in self.cluster.nodes]
-        return [entry.strip() for log in logs for entry in re.split(r"\n(?=\d{4}-)", log) if "Traceback" in entry]
+        return [entry.strip() for log in logs for entry in re.split(r"\n(?=\d{4}-)", log) if "most recent call" in entry]
 
     def last_traceback(self) -> str:
         """Return the end of the newest traceback in the nodes' logs."""
@@ -103,6 +103,7 @@ class Servers:
         found = [entry for entry in self._tracebacks() if entry not in self._reported]
         self._reported.update(found)
         ended = [f"{node!r} has ended:\n" + "".join(node.lines[-60:]) for node in self.cluster.nodes if not node.is_running]
+        self.is_spoilt |= bool(ended)
         return "\n".join([*sorted(found)[:3], *ended])
 
     def renew(self, locale: str = "") -> None:
