@@ -173,6 +173,16 @@ def test_a_plan_that_relieves_only_the_least_busy_node_is_not_made(after: tuple[
     assert _is_worthwhile(dict(enumerate((1.56, 1.23, 0.64, 0.56))), dict(enumerate(after)), 0.065) == is_made
 
 
+def test_a_node_with_a_little_too_much_gives_slices_away_and_keeps_the_rest() -> None:
+    world = World(bounds=[key(STOCK, 200), key(STOCK, 400)])
+    for found, store_id in zip(list(world.view.ranges.values()), world.view.stores):
+        world.view.put_range(replace(found, leaseholder=store_id))
+    world.layout = finished(current_layout(world.view, world.layout.shapes))
+    plan = world.plan(lambda chance: [Access((key(STOCK, chance.randrange(600), 1),), 2)], error=1.2)
+    assert plan is not None
+    assert [site.leaseholder for start, site in sorted(plan.sites.items()) if start < key(STOCK, 200)] in ([1, 2, 3], [1, 3, 2])
+
+
 def test_a_range_stays_with_its_only_gateway() -> None:
     assert World().plan(order, gateways=1) is None
 

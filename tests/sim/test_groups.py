@@ -80,8 +80,7 @@ def test_a_steady_load_causes_no_moves_and_a_new_node_takes_a_part_of_it() -> No
             assert (await cluster.shares(15))[4] > 0.6
             await cluster.wait_together(groups=4, ranges=3)
 
-    # This load has few transactions, so the coordinator measures the shares only within about 4 %.  Seed 1 settles at 1.081.
-    simulate(body, seed=2)
+    simulate(body)
 
 
 def test_groups_stay_together_through_a_new_index_and_the_death_of_the_coordinator() -> None:

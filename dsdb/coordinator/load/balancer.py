@@ -52,6 +52,9 @@ MEASURE_S = 6.0
 """Least measurement before the first plan.  Each further plan in a row adds half of it."""
 SETTLE_S = 30.0
 """The load has settled if a measurement of this length leads to no plan."""
+TXNS_LEAST, MEASURE_MAX_S = 400, 50.0
+"""Both are extended until they cover so many transactions for each node, except before the first plan.  Chance then changes a share by
+about 2 %.  Plans that chase larger errors would use up the margin.  The limit lies safely below `usage.AGE_MAX_S`."""
 MARGIN, MARGIN_STEP, NOISE_S = 0.015, 0.01, 0.3
 """The least gain of a plan is MARGIN, plus MARGIN_STEP for each plan before it, plus NOISE_S ÷ the length of the measurement."""
 SHIFT = 0.12
@@ -199,7 +202,7 @@ class LoadBalancer:
         self._settled, self._plans, self._measure_s = None, 0, MEASURE_S
 
     def _is_plan_due(self) -> bool:
-        loads = self.loads()
+        loads = self.loads(max(self._measure_s, SETTLE_S))
         seconds = min([load.seconds for load in loads.values()], default=0.0)
         samples = sum(history.sample_count for history in self._collector.usage.values())
         if seconds < self._measure_s or samples < len(loads) * (SAMPLES_WANTED if seconds < 2 * MEASURE_S else SAMPLES_LEAST):
@@ -292,7 +295,8 @@ class LoadBalancer:
         txns = self._transactions(seconds, 2 * KEYS_MAX)
         if layout is None or system is None or system.leaseholder is None or not txns or not seconds:
             return
-        self._measure_s = SETTLE_S
+        least_s = min(TXNS_LEAST * len(loads) / sum(txn.per_s for txn in txns), MEASURE_MAX_S)
+        self._measure_s = max(SETTLE_S, least_s)
         situation = Situation(
             context=PlanContext(self._view, (), Settings()),
             layout=layout,
@@ -310,9 +314,9 @@ class LoadBalancer:
         log.info("the stores' shares of processor time in %.0f s were %s: %s", seconds, _listed(situation.loads), outcome)
         if spread is not None:
             self._settled, self._plans = None, self._plans + 1
-            self._measure_s = min(MEASURE_S * (1 + self._plans / 2), SETTLE_S)
+            self._measure_s = max(min(MEASURE_S * (1 + self._plans / 2), SETTLE_S), least_s)
             await self._carry_out(spread, situation.loads)
-        elif seconds < SETTLE_S:
+        elif seconds < self._measure_s:
             self._retry_at = self._clock.now() + self._measure_s - seconds
         else:
             self._settled, self._plans = (self._clock.now(), _shares(loads)), 0

@@ -281,9 +281,11 @@ class _Search:
     def run(self, *, with_followers: bool = True, keeps_leases: bool = False) -> Steps[None]:
         """Improve the sites."""
         self._costs = self._workload.costs(self.sites, self._oracle, with_followers=with_followers)
+        # Where little is amiss, light groups go first.  A heavy one would overshoot, and no further single move would mend that.
+        groups = self.heavy if max(self._forecast.measured.values()) > LOPSIDED else self.heavy[::-1]
         for _ in range(PASSES_MAX):
             before = dict(self.sites)
-            for group in self.heavy:
+            for group in groups:
                 others = [site for site in self._neighbours(group) if not keeps_leases or site.leaseholder == before[group].leaseholder]
                 yield from self._improve(group, others, with_followers)
             if self.sites == before:
