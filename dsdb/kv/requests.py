@@ -165,6 +165,8 @@ class CommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Other transactions may be waiting for this one (rule 30)."""
     lows: tuple[tuple[bytes, Timestamp], ...] = ()
     """Written keys that must have no version above a timestamp before `read_ts` (rule 36).  Only gateways of dsdb 0.3 send this."""
+    last_locked: bytes = b""
+    """The highest unwritten key whose lock the commit is to release.  If a split has taken it away, the error is RangeKeyMismatch."""
 
 
 class CommitPart(msgspec.Struct, frozen=True, array_like=True):
@@ -179,6 +181,8 @@ class CommitPart(msgspec.Struct, frozen=True, array_like=True):
     """The same for spans."""
     present: list[tuple[bytes, Timestamp]] = []
     """Keys that must still have rows (rule 38)."""
+    last_locked: bytes = b""
+    """As in CommitRequest."""
 
 
 class NodeCommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -9,7 +9,8 @@ Invariants:
 - Every entry may be stale.  A replica checks each request, and answers a wrong one with the current descriptor.
 """
 
-from bisect import bisect_right, insort
+from bisect import bisect_left, bisect_right, insort
+from collections.abc import Sequence
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId, StoreId
@@ -28,6 +29,10 @@ class CachedRange:
         self.start_key = desc.start_key
         self.end_key = desc.end_key
         self.leaseholder = leaseholder
+
+    def keys_among(self, keys: Sequence[bytes]) -> Sequence[bytes]:
+        """Return those of some keys (ascending) that the range holds."""
+        return keys[bisect_left(keys, self.start_key) : bisect_left(keys, self.end_key)]
 
 
 class RangeCache:

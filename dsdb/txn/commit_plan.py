@@ -40,6 +40,8 @@ class CommitPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Other transactions may be waiting for this one."""
     present: tuple[bytes, ...] = ()
     """Keys that had rows at read_ts, and must have rows at the commit timestamp (rule 38).  Ascending; none of them is written."""
+    locked: Sequence[bytes] = ()
+    """Keys that are locked but not written, ascending."""
 
 
 async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans: tuple[Span, ...] | list[Span], high: Timestamp) -> None:

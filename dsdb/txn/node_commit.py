@@ -10,9 +10,11 @@ Invariants:
 - The gateway never aborts the record without recovery, because that node may already have shown the writes to others.
 """
 
+from collections.abc import Sequence
 from typing import Any
 
 import trio
+from msgspec.structs import replace
 
 from dsdb.env.pending import Pending
 from dsdb.kv.errors import (
@@ -24,6 +26,7 @@ from dsdb.kv.errors import (
     KeyExists,
     KvError,
     LockNotAvailable,
+    RangeKeyMismatch,
 )
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import RecordReply, TxnMeta, TxnStatus
@@ -47,9 +50,16 @@ class NodeCommit:
     __slots__ = ("_anchor", "_cleaner", "_counters", "_far", "_groups", "_home", "_parts", "_sender", "is_refused", "released")
 
     def __init__(
-        self, sender: Sender, counters: TxnCounters, cleaner: TxnCleaner, writes: tuple[Write, ...], groups: Groups[bytes], checks: Checks
+        self,
+        sender: Sender,
+        counters: TxnCounters,
+        cleaner: TxnCleaner,
+        writes: tuple[Write, ...],
+        groups: Groups[bytes],
+        checks: Checks,
+        locked: Sequence[bytes],
     ) -> None:
-        """groups: the written keys, whose ranges all have the same leaseholder."""
+        """groups: the written keys, whose ranges all have the same leaseholder.  locked: as in `CommitPlan`."""
         self._sender, self._counters, self._cleaner, self._groups = sender, counters, cleaner, groups
         self._anchor = anchor = writes[0].key
         self._home = home = next(entry for entry, _ in groups if anchor < entry.end_key)
@@ -81,6 +91,8 @@ class NodeCommit:
                 part.spans.append((span, check.low))
             else:
                 self._far.spans[span] = check
+        for entry in parts if locked else ():
+            parts[entry] = replace(parts[entry], last_locked=max(entry.keys_among(locked), default=b""))
         self._parts = tuple(parts.values())
         self.released = [entry.start_key for entry in parts]
         """A key of each range in which the commit itself releases the attempt's locks."""
@@ -135,6 +147,10 @@ class NodeCommit:
                         raise
                     if isinstance(error.detail, AmbiguousResult):
                         reply = await self._learn_outcome(request.meta)
+                    elif isinstance(error.detail, RangeKeyMismatch) and any(part.last_locked for part in self._parts):
+                        # A commit with intents would not notice a split that has taken only locks away.
+                        for desc in error.detail.descriptors:
+                            sender.router.cache.update(desc)
         return reply
 
     async def _learn_outcome(self, meta: TxnMeta) -> CommitReply | None:

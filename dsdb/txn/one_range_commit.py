@@ -182,6 +182,7 @@ class OneRangeCommit:
             plan.deadline,
             plan.start_ts,
             plan.holds_locks,
+            last_locked=max(entry.keys_among(plan.locked), default=b"") if plan.locked else b"",
         )
 
     async def _give_up(self, why: PortError | SqlError) -> Timestamp:

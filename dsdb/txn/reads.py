@@ -587,4 +587,5 @@ class TxnReads(TxnWrites, eq=False):
             deadline=deadline,
             start_ts=self.start_ts,
             holds_locks=self._locks is not None and self._locks.holds_any,
+            locked=() if self._locks is None else self._locks.keys_besides(self._buffer.by_key),
         )

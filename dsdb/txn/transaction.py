@@ -347,7 +347,7 @@ class KvTransaction(TxnReads, eq=False):
             self._end_commit(False)
             raise
         if self._locks is not None and commit.has_intents and services.cleaner.can_commit_at_nodes():
-            self._locks.announce_commit(sorted(self._buffer.by_key), ts)
+            self._locks.announce_commit(self._buffer.by_key, ts)
         self._end_commit(True)
         return ts
 
@@ -371,7 +371,8 @@ class KvTransaction(TxnReads, eq=False):
                 checks.add_reads(snapshot.reads, Check(snapshot.ts, 0))
         if checks.packed or len(checks.keys) + len(checks.spans) + len(checks.present) > NODE_COMMIT_ITEMS_MAX:
             return None
-        return NodeCommit(self._sender, services.counters, services.cleaner, buffer.writes(), groups, checks)
+        locked = () if self._locks is None else self._locks.keys_besides(buffer.by_key)
+        return NodeCommit(self._sender, services.counters, services.cleaner, buffer.writes(), groups, checks, locked)
 
     async def _commit_at_node(self, commit: NodeCommit, deadline: Timestamp | None) -> Timestamp | None:
         self._is_committing = True

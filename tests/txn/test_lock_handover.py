@@ -7,23 +7,45 @@ import pytest
 import trio
 
 from bench.scale_out.counts import REQUESTS, kinds_of
+from dsdb.coordinator.merging import RangeMerges
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, LockStrength, RowLockedError, RowWait
-from tests.txn.test_isolation_levels import change
+from tests.txn.test_isolation_levels import C, change
 from tests.txn.test_large_transactions import ROWS, engine_in_the_loop  # noqa: F401 (a fixture)
-from tests.txn.test_node_commits import GATEWAY, ORACLE, placed
+from tests.txn.test_node_commits import GATEWAY, LEASEHOLDER, ORACLE, move, placed
 
 KEYS = sorted(ROWS)[1:4]
 
 
-async def split(cluster):
-    for number, key in enumerate(KEYS[1:], 600):
+async def split(cluster, first_id=600):
+    for number, key in enumerate(KEYS[1:], first_id):
         await cluster.of(cluster.hosts[ORACLE]).router.send(key, lambda desc, key=key, new=number: SplitRequest(desc.range_id, key, new))
 
 
 async def transfer(cluster, host=ORACLE, key=KEYS[1]):
     parts = cluster.of(cluster.hosts[host])
     await parts.router.send(key, lambda desc: TransferLeaseRequest(desc.range_id, parts.identity.store_id))
+
+
+async def merge(cluster):
+    """Undo `split`."""
+    router = cluster.of(cluster.hosts[ORACLE]).router
+    merges = RangeMerges(router=router, unfinished=list, compare_descriptor=lambda _: None)
+    for key in KEYS[1:]:
+        await trio.sleep(0.3)
+        await merges.merge((await router.lookup(KEYS[0])).desc, (await router.lookup(key)).desc)
+    await trio.sleep(0.3)
+
+
+@contextlib.contextmanager
+def unnoticed(cluster):
+    """Make the gateway forget what it has heard about ranges meanwhile."""
+    cache = cluster.of(cluster.hosts[GATEWAY]).router.cache
+    known = [(entry.desc, entry.leaseholder) for entry in cache.entries()]
+    yield
+    cache.clear()
+    for desc, leaseholder in known:
+        cache.update(desc, leaseholder)
 
 
 async def count_locked(cluster):
@@ -50,13 +72,52 @@ def test_locks_last_until_their_transaction_ends(changes, end, held_s):
             await act(cluster)
         await trio.sleep(held_s)
         assert await count_locked(cluster) == len(KEYS)
-        # A commit leaves the release to its written range.  Locks behind a split that its gateway does not know yet only expire.
-        lookup = cluster.of(cluster.hosts[GATEWAY]).router.cache.lookup
-        with trio.fail_after(2):
-            while end == "commit" and split in changes and lookup(KEYS[1]) is lookup(KEYS[0]):  # noqa: ASYNC110 (nothing else tells it)
-                await trio.sleep(0.01)
         await getattr(txn, end)()
         assert await count_locked(cluster) == 0
+
+    placed(body)
+
+
+@pytest.mark.parametrize("way", ["rollback", "in one range", "at one node", "at two nodes"])
+def test_a_gateway_releases_locks_in_ranges_that_have_changed_without_its_knowledge(way):
+    async def body(cluster, _counts):
+        async def lock(keys):
+            await cluster.is_clean(5)
+            txn = cluster.begin(GATEWAY)
+            # Without a read, whose refresh would also notice a split.
+            await txn.lock_keys(dict.fromkeys(keys, LockStrength.UPDATE), wait=RowWait.NOWAIT, timeout_s=None)
+            for key in [KEYS[0]] if way == "in one range" else [KEYS[0], C]:
+                txn.put(key, b"new")
+            return txn
+
+        async def end(txn, *, has_moved=False):
+            try:
+                await (txn.rollback() if way == "rollback" else txn.commit())
+            except CommitDisturbedError:
+                assert has_moved
+                await txn.rollback()
+            if way == "at two nodes" or (way == "at one node" and has_moved):
+                # A commit at two nodes never waits for the release in its written ranges.  Locks would expire only after several seconds.
+                await trio.sleep(0.5)
+            assert await count_locked(cluster) == 0
+
+        if way == "at two nodes":
+            await move(cluster, [C], ORACLE)
+        for first_id, moved in ((600, []), (602, KEYS[:1]), (604, KEYS[1:])):
+            txn = await lock(KEYS)
+            with unnoticed(cluster):
+                await split(cluster, first_id)
+                await move(cluster, moved, ORACLE)
+                assert await count_locked(cluster) == len(KEYS)
+            await end(txn, has_moved=KEYS[0] in moved)
+            await move(cluster, KEYS[:1], LEASEHOLDER)
+            # A range with locks can absorb its neighbour, but is never absorbed.
+            txn = await lock(KEYS[:1])
+            with unnoticed(cluster):
+                await merge(cluster)
+            await txn.get_locked(KEYS)
+            assert await count_locked(cluster) == len(KEYS)
+            await end(txn)
 
     placed(body)
 

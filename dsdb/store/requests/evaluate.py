@@ -393,6 +393,8 @@ def evaluate_commit(
         raise KvError(DeadlinePassed(ts))
     values = tuple([write.value for write in writes])
     require_unlocked(replica, attempt, keys, values)
+    if request.last_locked:
+        replica.require_keys(request.last_locked, request.last_locked)
     state = replica.machine.state
     return CommitCommand(
         generation=state.descriptor.generation,

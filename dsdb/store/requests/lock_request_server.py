@@ -103,14 +103,16 @@ class LockRequestServer:
                 return self._read_moved(replica, request, claim, fresh) or reply
             # If another node has taken a newer timestamp, `serve` repeats the read at a fresh one.
             return None if request.ts is None and isinstance(reply, NewerReply) else reply
+        if isinstance(request, UnlockRequest) and request.commit_ts is not None:
+            # The news holds for the keys that are still here, even if the request fails.
+            for attempt in request.attempts:
+                replica.learn_commit(attempt, request.commit_ts)
         if isinstance(request, (UnlockRequest, KeepLocksRequest)) and request.last_key:
             replica.require_lease()
             replica.require_keys(request.last_key, request.last_key)
         if isinstance(request, UnlockRequest):
             for attempt in request.attempts:
-                if request.commit_ts is not None:
-                    replica.learn_commit(attempt, request.commit_ts)
-                elif request.keys:
+                if request.keys:
                     replica.locks.release_after(attempt, request.keys_after, now, request.keys)
                 elif request.after is None:
                     replica.locks.release(attempt, now)

@@ -200,6 +200,8 @@ class _Commit:
             raise KvError(DeadlinePassed(ts))
         for replica, part, keys in self._parts:
             evaluate.require_unlocked(replica, attempt, keys, [write.value for write in part.writes])
+            if part.last_locked:
+                replica.require_keys(part.last_locked, part.last_locked)
         return None
 
     def _check(self, part: CommitPart, keys: tuple[bytes, ...], newest_ts: Timestamp, ts: Timestamp) -> None:

@@ -13,12 +13,13 @@ Invariants:
 - start_ts is the same for all attempts of a transaction, so the oldest goes first and none starves.  It is not older than the latest
   timestamp that this gateway knew at the start, or transactions of this gateway would go before those of others.
 - A transaction ends only after its locks are released, except KEY SHARE locks of one that has written, and those that its outcome releases.
+- A request that releases the locks of a range names the highest key that it means.  So it fails if a split has taken locks away.
 - Losing a lock, or failing to release it, is harmless.  Commits are checked by refresh, and locks of silent gateways expire.
 """
 
 import logging
 from bisect import bisect_left
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from functools import partial
 from itertools import takewhile
 
@@ -26,6 +27,7 @@ import trio
 from msgspec.structs import replace
 
 from dsdb.env.beats import sleep_to_beat
+from dsdb.env.pending import Pending
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, LockNotAvailable, RangeKeyMismatch
@@ -408,6 +410,10 @@ class TxnLocks:
         """Return keys (ascending) of all ranges in which the attempt may hold locks, also if these were split."""
         return sorted(set(self.keys).union(*self._noted))
 
+    def keys_besides(self, written: Container[bytes]) -> list[bytes]:
+        """Return the noted keys (ascending) that are not written.  The outcome of a commit follows only written keys through a split."""
+        return sorted([key for key in set(self.keys).union(*self._noted) if key not in written])
+
     async def _ask(self, request: LockedReadRequest, until: float | None) -> Reply:
         router, key = self._sender.router, request.keys[0]
 
@@ -450,13 +456,25 @@ class TxnLocks:
                     await is_done.wait()
                 self._unlocking = []
 
-    def announce_commit(self, written: Sequence[bytes], ts: Timestamp) -> None:
+    def announce_commit(self, written: Collection[bytes], ts: Timestamp) -> None:
         """Tell the written ranges in which it has locks of its commit, so that they pass these on before the clean-up (rule 52)."""
-        router = self._sender.router
-        for entry, _ in router.cached_groups(written) or ():
-            if any(entry.start_key <= key < entry.end_key for key in self.keys):
-                # Nobody waits for the reply.  If the request fails, the clean-up releases the locks.
-                router.begin_at(entry, UnlockRequest(entry.desc.range_id, (self.attempt,), commit_ts=ts), SEND_TIMEOUT_S)
+        router, unwritten = self._sender.router, self.keys_besides(written)
+        if (groups := router.cached_groups(sorted(written))) is None and unwritten:
+            self._unlock_unless_answered(unwritten, None)
+        for entry, _ in groups or ():
+            keys = entry.keys_among(unwritten)
+            if keys or any(entry.start_key <= key < entry.end_key for key in self.keys):
+                request = UnlockRequest(entry.desc.range_id, (self.attempt,), commit_ts=ts, last_key=max(keys, default=b""))
+                first = router.begin_at(entry, request, SEND_TIMEOUT_S)
+                # Nobody waits for the reply.  If the request fails, the clean-up still reaches the ranges of the written keys.
+                if keys and first is None:
+                    self._unlock_unless_answered(keys, None)
+                elif keys and first is not None and isinstance(first.answer, Pending):
+                    first.answer.when_settled(partial(self._unlock_unless_answered, keys))
+
+    def _unlock_unless_answered(self, keys: Sequence[bytes], answer: Pending[Reply] | None) -> None:
+        if answer is None or answer.peek() is None:
+            self._heartbeats.unlock_after(self.attempt, keys, None)
 
     def end(self, written: Sequence[bytes] = ()) -> None:
         """Release all locks, except in the ranges of `written` keys (ascending), where the outcome of the attempt releases them."""
