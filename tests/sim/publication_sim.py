@@ -44,6 +44,8 @@ class PublicationSimulation(Simulation):
         self.awaited: dict[int, int] = {}
         """For each acknowledged transfer that has not arrived, a position that was taken after it."""
         self.arrived: set[int] = set()
+        self.has_begun = trio.Event()
+        """Set when the consumer has begun its first stream."""
         async with trio.open_nursery() as self.nursery:
             for _ in range(node_sim.HOSTS):
                 await self.add_host()
@@ -73,6 +75,8 @@ class PublicationSimulation(Simulation):
 
     async def kill_sender(self) -> None:
         """Let the consumer's node lose power, while the writers go on."""
+        with trio.fail_after(CATCH_UP_S):
+            await self.has_begun.wait()
         host = self.sender
         self.kill(host, is_silent=True)
         await trio.sleep(3)
@@ -129,6 +133,7 @@ class PublicationSimulation(Simulation):
                     connection = await self.open(host)
                     await self.consumer.start(connection, "s")
                     self.sender = host
+                    self.has_begun.set()
                     self.model.events["streams begun"] += 1
                     while True:
                         scope.deadline = trio.current_time() + SILENCE_S
