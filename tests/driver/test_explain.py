@@ -41,6 +41,8 @@ def test_explain_analyze_shows_rows_times_and_blocks(connection: Connection) -> 
     told = text(connection, "EXPLAIN ANALYZE SELECT name, count(*), avg(v) FROM t GROUP BY name")
     assert re.search(r"actual: 7 rows in [0-9.]+ ms, [0-9.]+ ms of them in the engine; [0-9]+ rows, [0-9]+ bytes gathered", told), told
     assert re.search(rf"node 1: read {ROWS} rows, gave [0-9]+, in .* blocks: [1-9][0-9]* read, 0 pruned; moved 0 bytes", told), told
+    assert "before the conditions" not in told
+    assert "counted before the conditions" in text(connection, "EXPLAIN ANALYZE SELECT count(*) FROM t WHERE v >= 0")
     told = text(connection, "EXPLAIN (ANALYZE, FORMAT JSON) SELECT count(*) FROM t WHERE v >= 0")
     gateway, leaf = json.loads(told)
     assert gateway["stage"] == "gateway"

@@ -83,6 +83,8 @@ class StageLines(msgspec.Struct, kw_only=True):
     """The index that it reads."""
     unused: tuple[tuple[str, str], ...] = ()
     """Other indexes that fit the conditions, each with the reason why it is not used."""
+    is_filtered_later: bool = False
+    """Whether the gateway's query applies its conditions, so that it gives more rows than estimated."""
     actual: list[str] = []
     counts: dict[int, FragmentCounts] = {}
     """What each node did, by its id."""
@@ -155,7 +157,7 @@ async def explain_stages(
                 stage.kind, stage.sql = "scan", _printed(partial(view_sql, leaf, parameters))
                 stage.calls = _spelled_calls(strategy.calls.get(leaf.input_name, ()))
                 stage.nodes = [(runner.node_id, sum(ranges for _, ranges in placement))]
-                rows_given = estimate.rows_given
+                rows_given, stage.is_filtered_later = estimate.rows_given, bool(leaf.filters)
             case GatherLeaves():
                 _add_query(stage, leaf, strategy.stages[leaf.input_name])
                 _add_inputs(stage, leaf, strategy)
@@ -251,6 +253,8 @@ def _stage_counts(stage: StageLines, report: StageReport) -> None:
         blocks = f"; blocks: {counts.blocks_read} read, {counts.blocks_pruned} pruned" if counts.blocks_read or counts.blocks_pruned else ""
         done = f"read {counted(counts.rows_read, 'row')}, gave {counts.rows_given}, in {_milliseconds(counts.seconds)}{engine}"
         stage.actual.append(f"node {node_id}: {done}{blocks}; moved {counted(counts.moved_bytes, 'byte')}")
+    if stage.is_filtered_later:
+        stage.actual.append("the rows given were counted before the conditions, and estimated after them")
     if report.is_late_materialised:
         stage.actual.append("the keys of its rows were looked for first, by the columns of the conditions")
     elif report.fragments > len(report.nodes):
