@@ -18,11 +18,11 @@ import click
 from dsdb.cli.audit_check import audit_command
 from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.debug_zip import zip_command
-from dsdb.cli.operator_session import EXIT_INTERRUPTED, EXIT_NO_ANSWER, check_url
+from dsdb.cli.operator_session import EXIT_INTERRUPTED, EXIT_NO_ANSWER
 from dsdb.cli.password_prompt import connect
 from dsdb.cli.recover import recover_command
 from dsdb.cli.salvage import salvage_command
-from dsdb.cli.shell.command import DEFAULT_URL
+from dsdb.cli.url_options import url_argument
 
 if TYPE_CHECKING:
     from dsdb.driver.connection import Connection
@@ -47,11 +47,10 @@ debug_group.add_command(audit_command)
 
 
 @debug_group.command("check")
-@click.argument("url", default=DEFAULT_URL, required=False, callback=check_url)
-@click.option("--url", "url_option", default=None, callback=check_url, help="The same, as other commands have it.")
+@url_argument()
 @click.option("--quiet", is_flag=True, help="No progress, only what is wrong.")
 @certs_dir_option
-def check_command(url: str, url_option: str | None, quiet: bool) -> None:
+def check_command(url: str, quiet: bool) -> None:
     """Compare all replicas of all ranges, the ranges with the addressing index, and all indexes with their tables.
 
     URL is dsdb://user@host:7432/database.  The exit code is 0 if all is well, 1 if something is wrong, 2 if the cluster does not answer.
@@ -61,7 +60,7 @@ def check_command(url: str, url_option: str | None, quiet: bool) -> None:
     from dsdb.driver.errors import Error
 
     try:
-        with connect(url_option or url) as connection:
+        with connect(url) as connection:
             ranges, found = _check(connection, quiet=quiet)
     except Error as error:
         click.echo(describe_error(error, ""), err=True)

@@ -15,7 +15,7 @@ import click
 
 from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.password_prompt import connect
-from dsdb.cli.shell.command import DEFAULT_URL
+from dsdb.cli.url_options import DEFAULT_URL
 
 if TYPE_CHECKING:
     from dsdb.driver.connection import Connection

@@ -16,9 +16,11 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import click
 
+from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.key_options import rotate_key
-from dsdb.cli.operator_session import Asking, check_url, format_option, print_rows, url_options
+from dsdb.cli.operator_session import Asking, format_option, print_rows, url_options
 from dsdb.cli.upgrade_check import upgrade_check
+from dsdb.cli.url_options import url_argument
 
 _COLUMNS = {
     "node_id": "node",
@@ -46,14 +48,14 @@ node_command.add_command(rotate_key)
 
 
 @node_command.command("ls")
-@click.argument("place", metavar="[URL]", required=False, callback=check_url)
+@url_argument()
 @format_option
-@url_options
-def list_nodes(place: str | None, output_format: str, url: str) -> None:
+@certs_dir_option
+def list_nodes(output_format: str, url: str) -> None:
     """List the nodes with their addresses, states, replicas and leases."""
     from dsdb.driver.errors import Error
 
-    with Asking(place or url) as asking:
+    with Asking(url) as asking:
         nodes = asking.records("SELECT * FROM system.nodes ORDER BY node_id")
         print_rows(list(_COLUMNS.values()), [[node.get(name) for name in _COLUMNS] for node in nodes], output_format)
         members = [node for node in nodes if node.get("state") != "decommissioned"]

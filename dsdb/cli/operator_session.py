@@ -11,7 +11,7 @@ import click
 
 from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.password_prompt import connect
-from dsdb.cli.shell.command import DEFAULT_URL
+from dsdb.cli.url_options import DEFAULT_URL, check_url
 from dsdb.cli.wait_for_cluster import wait
 
 if TYPE_CHECKING:
@@ -23,13 +23,6 @@ EXIT_REFUSED, EXIT_NO_ANSWER, EXIT_INTERRUPTED = 1, 2, 130
 FORMATS = ("table", "csv", "json")
 TRIES = 40
 """Failed looks in a row before a command gives up.  A node may restart, and another one take over the session."""
-
-
-def check_url(_: click.Context, __: click.Parameter, url: str | None) -> str | None:
-    """Refuse a directory: the driver would make an embedded node there, with a cluster of its own."""
-    if url is not None and "://" not in url:
-        raise click.BadParameter(f"{url!r} is no URL of a cluster: expected dsdb://HOST:PORT[,HOST:PORT …]")
-    return url
 
 
 def url_options(command: CommandT) -> CommandT:

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from dsdb.cli.operator_session import EXIT_NO_ANSWER, EXIT_REFUSED, check_url, print_table
-from dsdb.cli.shell.command import DEFAULT_URL
+from dsdb.cli.operator_session import EXIT_NO_ANSWER, EXIT_REFUSED, print_table
+from dsdb.cli.url_options import url_argument
 
 if TYPE_CHECKING:
     from dsdb.env import Address
@@ -27,7 +27,7 @@ LOOK_S = 0.5
 
 
 @click.command("recover")
-@click.argument("url", default=DEFAULT_URL, required=False, callback=check_url)
+@url_argument()
 @click.option("--yes", is_flag=True, help="Do not ask: go on without the nodes that do not answer.")
 @click.option(
     "--certs-dir",

@@ -10,7 +10,9 @@ from typing import Any
 
 import click
 
-from dsdb.cli.operator_session import EXIT_REFUSED, Asking, check_url, print_table, url_options
+from dsdb.cli.certs_option import certs_dir_option
+from dsdb.cli.operator_session import EXIT_REFUSED, Asking, print_table
+from dsdb.cli.url_options import url_argument
 from dsdb.sql.text.plurals import counted
 
 FREE_BYTES_MIN = 512 << 20
@@ -22,14 +24,14 @@ Row = dict[str, Any]
 
 
 @click.command("upgrade-check")
-@click.argument("place", metavar="[URL]", required=False, callback=check_url)
-@url_options
-def upgrade_check(place: str | None, url: str) -> None:
+@url_argument()
+@certs_dir_option
+def upgrade_check(url: str) -> None:
     """Say whether any one node may stop now without a pause, as in a rolling restart.
 
     The exit code is 0 if so, 1 if not, with the reasons, and 2 if the cluster does not answer.
     """
-    with Asking(place or url) as asking:
+    with Asking(url) as asking:
         nodes = asking.records("SELECT * FROM system.nodes ORDER BY node_id")
         columns = ("node_id", "address", "is_live", "state", "behind", "version")
         print_table(("node", "address", "live", "state", "behind", "version"), [[node.get(name) for name in columns] for node in nodes])

@@ -28,6 +28,14 @@ def test_an_unreachable_node_is_reported(words: tuple[str, ...]) -> None:
     assert "cannot connect to 127.0.0.1:1" in done.output
 
 
+def test_the_url_is_an_argument_or_an_option_but_not_both(tmp_path: Path) -> None:
+    for words in (["--url"], []):
+        assert CliRunner().invoke(main, ["sql", *words, str(tmp_path / "a"), "-e", "SELECT 1"]).exit_code == 0
+    done = CliRunner().invoke(main, ["sql", str(tmp_path / "a"), "--url", str(tmp_path / "b"), "-e", "SELECT 1"])
+    assert (done.exit_code, "two URLs were given" in done.output) == (2, True)
+    assert [path.name for path in tmp_path.iterdir()] == ["a"]
+
+
 def test_rows_are_aligned_for_people_and_plain_for_programs(capsys: pytest.CaptureFixture[str]) -> None:
     columns, rows = ("node", "live", "state"), [(1, True, "active"), (2, False, None)]
     print_rows(columns, rows, "csv")

@@ -9,8 +9,8 @@ import click
 import trio
 
 from dsdb.cli.deployment.option_sources import variable_of
-from dsdb.cli.operator_session import EXIT_NO_ANSWER, EXIT_REFUSED, check_url
-from dsdb.cli.shell.command import DEFAULT_URL
+from dsdb.cli.operator_session import EXIT_NO_ANSWER, EXIT_REFUSED
+from dsdb.cli.url_options import url_argument
 from dsdb.driver.errors import Error
 from dsdb.driver.target import parse_target
 from dsdb.env import Address, SystemClock, TcpNetwork, TlsNetwork
@@ -26,7 +26,7 @@ PAUSE_S = 0.1
 
 
 @click.command("init")
-@click.argument("url", default=DEFAULT_URL, required=False, callback=check_url)
+@url_argument()
 @click.option(
     "--certs-dir",
     type=click.Path(path_type=Path, file_okay=False),

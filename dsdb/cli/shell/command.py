@@ -12,13 +12,13 @@ from typing import IO
 import click
 
 from dsdb.cli.certs_option import certs_dir_option
+from dsdb.cli.url_options import url_argument
 
 FORMATS = ("table", "csv", "json", "arrow", "parquet", "markdown")
-DEFAULT_URL = "dsdb://localhost:7432/defaultdb"
 
 
 @click.command("sql")
-@click.argument("url", default=DEFAULT_URL, required=False)
+@url_argument(allows_directory=True)
 @click.option("-e", "--execute", "statements", multiple=True, metavar="SQL", help="Run this and exit; may be given several times.")
 @click.option("-f", "--file", "file", type=click.File("rb"), help="Run the statements of a file (- is standard input) and exit.")
 @click.option(

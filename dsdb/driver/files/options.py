@@ -81,7 +81,8 @@ def options_of(name: str, given: dict[str, str]) -> FileOptions:
         found = "jsonl"
     if found not in FORMATS:
         raise ProgrammingError(
-            f"the format of {name} is {'not known' if found is None else found}", hint=f"Give FORMAT: {', '.join(FORMATS)}."
+            f"the format of {name} is {'not known' if found is None else found}",
+            hint=f"Check the file's name, or give FORMAT (--format): {', '.join(FORMATS)}.",
         )
     misplaced = known.keys() & (_NOT_FOR_SHEETS if found == "xlsx" else {"sheet"})
     if misplaced:
