@@ -16,7 +16,7 @@ from unittest import mock
 
 import trio
 
-from dsdb.sql.errors import ExclusionViolationError
+from dsdb.sql.errors import ExclusionViolationError, SqlError
 from dsdb.sql.execute.writes import exclusions
 from tests.checkers.history import Violation
 from tests.sim import feature_search, node_sim
@@ -51,6 +51,12 @@ class ExclusionSimulation(LockSimulation):
                 await self.book(table, session)
             except ExclusionViolationError:
                 self.model.events["bookings refused"] += 1
+                await session.run("ROLLBACK")
+            except SqlError as error:
+                # Two transactions can each write a row that the other then overlaps.  PostgreSQL too ends one of them.
+                if error.sqlstate != "40P01":
+                    raise
+                self.model.events["bookings in a deadlock"] += 1
                 await session.run("ROLLBACK")
             changes = self.changes
             rows = await session.run(f"SELECT room, since, until FROM {table}")
