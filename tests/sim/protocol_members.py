@@ -4,7 +4,7 @@
 | --- | --- |
 | members | a range gains, loses or replaces a replica; meanwhile a host may die, or a lease move |
 | snapshots | a host is away until logs are truncated; the Raft snapshots for it are cut short, repeated or damaged; hosts die during them |
-| departure | a host dies during a change of a range's replicas, and stays away; the others must soon serve every range |
+| departure | a host dies during a change of replicas, or when only the removed one knows its end; the others must soon serve every range |
 | damage | a stored value becomes unreadable; or a value of a key that clients never read changes silently |
 
 Only one replica is damaged at a time, because the majority must tell which replica is right.  Only the consistency check can find a silent
@@ -211,17 +211,40 @@ class Members:
         request = ChangeReplicasRequest(desc.range_id, desc.generation, add=(_new(spare.node_id),), remove=(leaves,))
         async with trio.open_nursery() as asking:
             asking.start_soon(self._ask, gateway, desc.start_key, lambda _: request, "replicas changed")
-            await self._wait_for(desc, chance.choice((ReplicaKind.LEARNER, ReplicaKind.VOTER_INCOMING, ReplicaKind.VOTER)), spare)
-            await trio.sleep(chance.choice((0.0, 0.0, 0.002, 0.01)))
-            leader = next((host for host in self._hosts if _leads(host, desc.range_id)), spare)
-            victim = chance.choice((leader, leader, spare, self._hosts[leaves - 1]))
+            if leaves != gateway.node_id and chance.random() < 0.4:
+                victim = self._hosts[gateway.node_id - 1]
+                await self._wait_for(desc, ReplicaKind.VOTER, spare)
+                await self._tell_only(self._hosts[leaves - 1], victim, desc.range_id)
+            else:
+                await self._wait_for(desc, chance.choice((ReplicaKind.LEARNER, ReplicaKind.VOTER_INCOMING, ReplicaKind.VOTER)), spare)
+                await trio.sleep(chance.choice((0.0, 0.0, 0.002, 0.01)))
+                leader = next((host for host in self._hosts if _leads(host, desc.range_id)), spare)
+                victim = chance.choice((leader, leader, spare, self._hosts[leaves - 1]))
             simulation.kill(victim, is_silent=chance.random() < 0.3)
             asking.cancel_scope.cancel()
         self._events["rare: host departed in a change"] += 1
         witness = next(host for host in self._hosts if host.node is not None)
         await simulation.patiently(simulation.write_everywhere, SERVED_S, witness)
         await self._replace(victim)
+        simulation.network.heal()
         await simulation.start(victim)
+
+    async def _tell_only(self, removed: "Host", leader: "Host", range_id: RangeId) -> None:
+        """Let only the removed follower hear the leader that has just applied its removal, and wait until it has the notice.
+
+        The other voters stay in the joint configuration, so they need the removed follower's vote if the leader dies.
+        """
+        for host in self._hosts:
+            if host not in (removed, leader):
+                self._simulation.network.cut(leader.node_id, host.node_id)
+        assert removed.node is not None
+        with trio.move_on_after(0.5):
+            while True:
+                replica = removed.node.store._replicas.get(range_id)
+                if replica is None or replica.removal_notices:
+                    self._events["rare: removed follower told before the voters"] += 1
+                    return
+                await trio.sleep(0.0005)
 
     async def _replace(self, victim: "Host") -> None:
         """Move every range to three voters on the remaining hosts.  Raises Violation."""

@@ -74,6 +74,7 @@ def test_a_host_that_dies_for_good_in_a_change_of_replicas_leaves_every_range_a_
     for seed in (1, 2, 3):
         simulate(seed, 40.0, (DEPARTURE,), clients=("lists",), events=events)
     assert events["rare: host departed in a change"] >= 10, events
+    assert events["rare: removed follower told before the voters"] >= 1, events
 
 
 @pytest.mark.long
