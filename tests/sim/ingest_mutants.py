@@ -6,6 +6,7 @@ Not here, because seeds need more than minutes for them:
 """
 
 import sys
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
@@ -22,6 +23,7 @@ from dsdb.store.concurrency.timestamp_cache import TimestampCache
 from dsdb.store.replica import split
 from dsdb.store.replica.split import RangeSplitter
 from dsdb.store.replica.stored_state import META
+from dsdb.store.requests import evaluate
 from dsdb.store.snapshots import chunks
 from dsdb.store.snapshots.receiver import SnapshotReceiver
 from dsdb.store.transactions import block_intents, intents, provisional_blocks
@@ -53,20 +55,20 @@ def refreshes_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
 
 def writers_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
     """Prewrites ignore block intents."""
-    foreign_at = ProvisionalBlocks.foreign_at
-
-    def met(self: ProvisionalBlocks, keys: Any, attempt: Any, **more: Any) -> Any:
-        return [] if sys._getframe(1).f_code.co_name == "prewrite" else foreign_at(self, keys, attempt, **more)
-
-    patch.setattr(ProvisionalBlocks, "foreign_at", met)
+    _hide_block_intents(patch, intents.prewrite)
 
 
 def commits_in_one_range_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
     """Commits in one range ignore block intents."""
-    foreign_at = ProvisionalBlocks.foreign_at
+    _hide_block_intents(patch, evaluate.look_up, evaluate.bound_of_writes)
+
+
+def _hide_block_intents(patch: pytest.MonkeyPatch, *callers: Callable[..., Any]) -> None:
+    foreign_at, codes = ProvisionalBlocks.foreign_at, [caller.__code__ for caller in callers]
+    assert all("foreign_at" in code.co_names for code in codes), "each of these functions looks for block intents itself"
 
     def met(self: ProvisionalBlocks, keys: Any, attempt: Any, **more: Any) -> Any:
-        return [] if sys._getframe(1).f_code.co_name in ("_bound", "look_up") else foreign_at(self, keys, attempt, **more)
+        return [] if sys._getframe(1).f_code in codes else foreign_at(self, keys, attempt, **more)
 
     patch.setattr(ProvisionalBlocks, "foreign_at", met)
 

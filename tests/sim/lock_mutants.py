@@ -40,8 +40,8 @@ def waits_for_intents_are_not_reported(patch: pytest.MonkeyPatch) -> None:
     """A wait for a flushed transaction names no blocker."""
     original = WaitGraph.waiting
 
-    def waiting(self: WaitGraph, waiter: bytes, start_ts: Timestamp, event: str, look: Any, interrupt: Any) -> Any:
-        return original(self, waiter, start_ts, event, look if event == "tuple" else lambda: Blockers(()), interrupt)
+    def waiting(self: WaitGraph, waiter: bytes, start_ts: Timestamp, event: str, look: Any, *rest: Any) -> Any:
+        return original(self, waiter, start_ts, event, look if event == "tuple" else lambda: Blockers(()), *rest)
 
     patch.setattr(WaitGraph, "waiting", waiting)
 

@@ -31,8 +31,8 @@ def merged_ranges_keep_their_low_water(patch: pytest.MonkeyPatch) -> None:
 
 def frozen_ranges_serve(patch: pytest.MonkeyPatch) -> None:
     """The right range serves until the left one has its contents."""
-    for module in (store, merging, state_machine):
-        patch.setattr(module, "is_frozen", lambda state: False, raising=False)
+    for module in (store, merging):
+        patch.setattr(module, "is_frozen", lambda state: False)
 
 
 def right_ranges_are_unfrozen_without_asking(patch: pytest.MonkeyPatch) -> None:
