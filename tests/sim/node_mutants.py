@@ -41,7 +41,6 @@ from dsdb.store.concurrency.latches import Latches
 from dsdb.store.concurrency.timestamp_cache import TimestampCache
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.raft_loop.ticker import Ticker
 from dsdb.store.replica import txn_effects
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.state_machine import StateMachine
@@ -457,8 +456,8 @@ def the_way_back_is_not_kept(patch: pytest.MonkeyPatch) -> None:
 
 def removed_replicas_are_not_told(patch: pytest.MonkeyPatch) -> None:
     """A removed replica is never told so, and stays on its disk."""
-    patch.setattr(RaftLoop, "_tell_removed", lambda self, replica, before: None)
-    patch.setattr(Ticker, "inquire", lambda self, descriptor: None)
+    # All ways end here: the notice after the change, and the answers to the replica's inquiries and Raft messages.
+    patch.setattr(RaftLoop, "tell_removed", lambda self, to, notice: None)
 
 
 def _snapshots_without(patch: pytest.MonkeyPatch, left_out: str) -> None:
