@@ -6,6 +6,8 @@
 | gateway | a host dies just after it has sent the first requests of a commit over several ranges |
 | lost gateway | the same host is cut off instead, until it has given up learning the outcome |
 | schema change | a host dies while it runs a schema change, or is cut off until another one has taken it over |
+| old version | a host keeps its version of the catalogue for longer than schema changes wait for its answer; no seed draws it |
+| strict changes | from now on schema changes run in transactions of `strict` mode; no seed draws it |
 | partition, one-way out, one-way in, link | a host, or one pair of hosts, is cut off; TCP holds the bytes until the network heals |
 | delays | messages from one host to another, or in both directions, take up to 0.4 s |
 | resets | connections between two hosts break ten times, so requests and replies are lost |
@@ -45,6 +47,7 @@ from dsdb.kv.intent_requests import (
 )
 from dsdb.kv.requests import CommitRequest, NodeCommitRequest, RefuseRequest, TransferLeaseRequest
 from dsdb.rpc import Peers, ReplyLost
+from dsdb.sql.catalog.leases import NOTIFY_SECONDS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.errors import StorageError
@@ -59,7 +62,7 @@ from tests.sim.node_merges import MERGES
 from tests.sim.notify_clients import NOTIFY, split_tallies
 from tests.sim.recovery_clients import RECOVERED
 from tests.sim.replay_clients import TICKETS
-from tests.sim.schema_clients import SCHEMA, split_schema_table
+from tests.sim.schema_clients import SCHEMA, TABLE, split_schema_table
 from tests.sim.sequence_clients import NUMBERS
 from tests.sim.sql_clients import SPLIT_AT
 
@@ -77,6 +80,8 @@ GATEWAY_S = 2.0
 
 TAKEN_OVER_S = (7.0, 9.0)
 """How long a host that runs a schema change is cut off: longer than `schema_changes.SILENT_S`."""
+OLD_VERSION_S = (3 * NOTIFY_SECONDS, 5 * NOTIFY_SECONDS)
+"""How long a host keeps its version of the catalogue: time for several steps of a schema change that would not wait for its lease."""
 
 FAULTS = (
     "crash",
@@ -228,6 +233,10 @@ class Faults:
                 simulation.merges.is_on = not simulation.merges.is_on
             case _ if kind == SCHEMA_CHANGE:
                 await self._kill_changer()
+            case "old version":
+                await self._keep_version(host)
+            case "strict changes":
+                simulation.schema.is_strict = True
             case "quorum":
                 down = [other for other in simulation.founders if other is not host]
                 for other in down:
@@ -365,6 +374,13 @@ class Faults:
             self._simulation.network.block(host.name, other.name)
             self._simulation.network.block(other.name, host.name)
         await self._last(self._chance.uniform(*TAKEN_OVER_S), host)
+
+    async def _keep_version(self, host: "Host") -> None:
+        assert host.node is not None
+        try:
+            await self._simulation.schema.check_leased(host.node, TABLE, OLD_VERSION_S)
+        except (SqlError, PortError) as error:
+            self._events[f"old version not checked: {type(error).__name__}"] += 1
 
     def _on_commit(self, commit: ParallelCommit | FlushedCommit | FlushedWrites) -> None:
         if self._watched is None or self._watched.is_set() or self._chance.random() < 0.5:

@@ -18,7 +18,7 @@ Invariants:
 
 import random
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -107,6 +107,8 @@ class SchemaClients:
         """The node that runs a schema change now."""
         self.on_change: Callable[[], None] = lambda: None
         """Called when a schema change begins."""
+        self.is_strict = False
+        """Whether all changes run in transactions of `strict` mode.  These take no table locks, so only fences keep writers out."""
 
     async def act(self, client: int) -> str:
         """Do one random action.  Return its name for the trace.  Raises the host's errors."""
@@ -331,11 +333,13 @@ class SchemaClients:
         """Run a schema change, within a transaction or not, and record its outcome: `wanted`, the state before, or unknown."""
         chance = self._chance
         before, states[name], twins = states.get(name, "gone"), "changing", self._twins
-        is_block, ends_well = chance.random() < 0.25, chance.random() < 0.8
+        is_block, ends_well = chance.random() < 0.25 or self.is_strict, chance.random() < 0.8
         kind = " ".join(word for word in text.split()[:5] if word.isupper() and word != "UNIQUE")
 
         async def change(node: Node) -> None:
             session = Session(node, statement_s=CHANGE_S)
+            if self.is_strict:
+                session.state.change_setting("isolation_mode", "strict")
             self.changer = node
             self.on_change()
             try:
@@ -373,7 +377,7 @@ class SchemaClients:
 
         async def check(node: Node) -> None:
             for table in self._tables:
-                await (self._check_leased if is_leased else self._check_table)(node, table)
+                await (self.check_leased if is_leased else self._check_table)(node, table)
 
         await self._on_some_host(check, None, "a check of all indexes")
         return "schema: indexes checked"
@@ -383,14 +387,14 @@ class SchemaClients:
         catalog, rows = await check_indexes(node.parts.transactions.begin(), table)
         return catalog, {row["id"]: row for row in rows}
 
-    async def _check_leased(self, node: Node, table: str) -> None:
-        """Check the indexes of the version that a node uses, which may be older than the present one."""
+    async def check_leased(self, node: Node, table: str, lingering_s: Sequence[float] = LINGERING_S) -> None:
+        """Keep a node's version for one of some times, and check its indexes.  It may be older than the present one."""
         assert node.parts is not None
         leases, txn = node.parts.leases, node.parts.transactions.begin()
         catalog = await leases.acquire()
         described = catalog.table(FIRST_DATABASE_ID, table)
         try:
-            await trio.sleep(self._chance.choice(LINGERING_S))
+            await trio.sleep(self._chance.choice(lingering_s))
             # Statements wait for the end of a fence, so they do not use this version of the table.
             if described is not None and described.table_id not in catalog.fences:
                 await check_indexes(txn, table, catalog)

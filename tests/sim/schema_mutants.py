@@ -150,9 +150,9 @@ MUTANTS = (
     Mutant(older_rows_have_no_initial_value, QUIET, SCHEMA),
     Mutant(entries_of_deleted_rows_stay, QUIET, SCHEMA),
     Mutant(old_entries_of_changed_rows_stay, QUIET, SCHEMA),
-    Mutant(older_leases_are_not_waited_for, ("delays",), SCHEMA),
+    Mutant(older_leases_are_not_waited_for, ("old version",), SCHEMA),
     Mutant(statements_move_past_every_change, QUIET, SCHEMA),
     Mutant(transactions_outlive_every_change, QUIET, SCHEMA),
-    Mutant(changes_in_transactions_need_no_fence, QUIET, SCHEMA),
+    Mutant(changes_in_transactions_need_no_fence, ("strict changes",), SCHEMA),
     Mutant(changes_of_dead_nodes_are_left, ("schema change",), SCHEMA),
 )
