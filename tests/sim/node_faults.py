@@ -7,7 +7,7 @@
 | lost gateway | the same host is cut off instead, until it has given up learning the outcome |
 | schema change | a host dies while it runs a schema change, or is cut off until another one has taken it over |
 | old version | a host keeps its version of the catalogue for longer than schema changes wait for its answer; no seed draws it |
-| strict changes | from now on schema changes run in transactions of `strict` mode; no seed draws it |
+| strict blocks, strict unique | from now on schema changes are of one kind, in `strict` mode (`schema_clients`); no seed draws them |
 | partition, one-way out, one-way in, link | a host, or one pair of hosts, is cut off; TCP holds the bytes until the network heals |
 | delays | messages from one host to another, or in both directions, take up to 0.4 s |
 | resets | connections between two hosts break ten times, so requests and replies are lost |
@@ -62,7 +62,7 @@ from tests.sim.node_merges import MERGES
 from tests.sim.notify_clients import NOTIFY, split_tallies
 from tests.sim.recovery_clients import RECOVERED
 from tests.sim.replay_clients import TICKETS
-from tests.sim.schema_clients import SCHEMA, TABLE, split_schema_table
+from tests.sim.schema_clients import SCHEMA, STRICT_BLOCKS, STRICT_UNIQUE, TABLE, split_schema_table
 from tests.sim.sequence_clients import NUMBERS
 from tests.sim.sql_clients import SPLIT_AT
 
@@ -235,8 +235,8 @@ class Faults:
                 await self._kill_changer()
             case "old version":
                 await self._keep_version(host)
-            case "strict changes":
-                simulation.schema.is_strict = True
+            case _ if kind in (STRICT_BLOCKS, STRICT_UNIQUE):
+                simulation.schema.aim = kind
             case "quorum":
                 down = [other for other in simulation.founders if other is not host]
                 for other in down:

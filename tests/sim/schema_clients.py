@@ -45,6 +45,10 @@ from tests.sim.sql_clients import OnSomeHost, RolledBack, Session
 
 SCHEMA = "schema"
 """Kind of client."""
+STRICT_BLOCKS = "strict blocks"
+"""All changes run in transactions."""
+STRICT_UNIQUE = "strict unique"
+"""All changes create and drop a unique index, outside transactions."""
 IDS = 3_000
 """Keys are below this."""
 FIRST_IDS = range(50, IDS, 50)
@@ -67,6 +71,8 @@ REFUSALS = (UniqueViolationError, CheckViolationError, UndefinedColumnError)
 """Errors of writes that a schema change may cause."""
 LINGERING_S = (0, 0.1, 0.5)
 """Times for which a statement keeps its version of the table before it reads or writes."""
+TWIN_S = (0.4, 0.6)
+"""The same for a duplicate that shall commit after the validation of a unique index, and before its statement loses the version."""
 FINISH_S = 60.0
 """Simulated time after the last fault in which every change must be finished or undone."""
 
@@ -107,8 +113,8 @@ class SchemaClients:
         """The node that runs a schema change now."""
         self.on_change: Callable[[], None] = lambda: None
         """Called when a schema change begins."""
-        self.is_strict = False
-        """Whether all changes run in transactions of `strict` mode.  These take no table locks, so only fences keep writers out."""
+        self.aim: str | None = None
+        """STRICT_BLOCKS or STRICT_UNIQUE.  Changes then run in `strict` mode, where no table lock hides a missing fence or state."""
 
     async def act(self, client: int) -> str:
         """Do one random action.  Return its name for the trace.  Raises the host's errors."""
@@ -185,9 +191,12 @@ class SchemaClients:
             return "schema: nothing to copy"
         number, copied = self._unused.pop(), own[self._chance.choice(sorted(own))]
         refusing = [name for name in sorted(self._unique) if self._indexes[name] == "there"]
-        seconds = self._chance.choice(LINGERING_S)
+        seconds = self._chance.choice(TWIN_S if self.aim == STRICT_UNIQUE else LINGERING_S)
 
         async def write(node: Node) -> None:
+            if self.aim == STRICT_UNIQUE:
+                # An earlier duplicate would only make the change fail.
+                await _wait_write_only(node)
             session = Session(node, statement_s=CHANGE_S)
             await session.run(f"INSERT INTO {TABLE} SELECT {number}, 0, 0, {copied['u']} WHERE pg_sleep({seconds}) IS NOT NULL")
 
@@ -272,6 +281,8 @@ class SchemaClients:
         self._next += 1
         there = sorted(name for name, state in self._indexes.items() if state == "there")
         columns = sorted(name for name, column in self._columns.items() if column.state == "there")
+        if self.aim == STRICT_UNIQUE:
+            return await (self._drop_index(there[0]) if there else self._create_index(f"i{self._next}"))
         dice = chance.random()
         if len(there) > 3 or (there and dice < 0.3):
             return await self._drop_index(chance.choice(there))
@@ -297,7 +308,9 @@ class SchemaClients:
             + [(table, "(balance)") for table in self._tables[1:]]
         )
         unique = ""
-        if table == TABLE and chance.random() < 0.4:
+        if self.aim == STRICT_UNIQUE:
+            table, unique, keys = TABLE, "UNIQUE ", "(u)"
+        elif table == TABLE and chance.random() < 0.4:
             unique, keys = "UNIQUE ", chance.choice(("(u)", "(u)", "(b)", "(a, u)"))
         if unique and keys == "(u)":
             self._unique.add(name)
@@ -333,12 +346,13 @@ class SchemaClients:
         """Run a schema change, within a transaction or not, and record its outcome: `wanted`, the state before, or unknown."""
         chance = self._chance
         before, states[name], twins = states.get(name, "gone"), "changing", self._twins
-        is_block, ends_well = chance.random() < 0.25 or self.is_strict, chance.random() < 0.8
+        is_block, ends_well = chance.random() < 0.25, chance.random() < 0.8
+        is_block = is_block if self.aim is None else self.aim == STRICT_BLOCKS
         kind = " ".join(word for word in text.split()[:5] if word.isupper() and word != "UNIQUE")
 
         async def change(node: Node) -> None:
             session = Session(node, statement_s=CHANGE_S)
-            if self.is_strict:
+            if self.aim is not None:
                 session.state.change_setting("isolation_mode", "strict")
             self.changer = node
             self.on_change()
@@ -471,6 +485,18 @@ async def _use_column(name: str, node: Node) -> None:
         await Session(node, statement_s=CHANGE_S).run(f"SELECT {name} FROM {TABLE} WHERE id = {FIRST_IDS[0]}")
     except UndefinedColumnError as error:
         raise Violation(f"column {name} was added, and a node does not know it") from error
+
+
+async def _wait_write_only(node: Node) -> None:
+    """Wait, up to a limit, until a node uses the last version in which a new index accepts duplicates."""
+    assert node.parts is not None
+    with trio.move_on_after(3.0):
+        while True:
+            catalog = node.parts.leases.newest
+            table = None if catalog is None else catalog.table(FIRST_DATABASE_ID, TABLE)
+            if table is not None and any(index.state is IndexState.WRITE_ONLY for index in table.indexes):
+                return
+            await trio.sleep(0.01)
 
 
 def _is_unfinished(table: TableDescriptor) -> bool:

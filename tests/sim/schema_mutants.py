@@ -22,6 +22,7 @@ from dsdb.sql.execute.schema.table_changes.table_work import TableWork
 from dsdb.sql.table import table_rows, writer
 from dsdb.sql.table.writer import TableWriter
 from tests.sim.node_mutants import Mutant
+from tests.sim.schema_clients import STRICT_BLOCKS, STRICT_UNIQUE
 
 
 async def _nothing(*_: Any, **options: Any) -> None:
@@ -143,7 +144,7 @@ QUIET = ("transfer",)
 SCHEMA = ("schema",)
 MUTANTS = (
     Mutant(write_only_is_skipped, ("delays",), SCHEMA),
-    Mutant(enforced_is_skipped, ("delays",), SCHEMA),
+    Mutant(enforced_is_skipped, (STRICT_UNIQUE,), SCHEMA),
     Mutant(layouts_are_used_before_all_nodes_know_them, ("delays",), SCHEMA),
     Mutant(columns_are_visible_before_all_statements_keep_them, QUIET, ("columns",)),
     Mutant(indexes_are_not_corrected, QUIET, SCHEMA),
@@ -153,6 +154,6 @@ MUTANTS = (
     Mutant(older_leases_are_not_waited_for, ("old version",), SCHEMA),
     Mutant(statements_move_past_every_change, QUIET, SCHEMA),
     Mutant(transactions_outlive_every_change, QUIET, SCHEMA),
-    Mutant(changes_in_transactions_need_no_fence, ("strict changes",), SCHEMA),
+    Mutant(changes_in_transactions_need_no_fence, (STRICT_BLOCKS,), SCHEMA),
     Mutant(changes_of_dead_nodes_are_left, ("schema change",), SCHEMA),
 )
