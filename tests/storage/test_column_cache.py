@@ -356,7 +356,7 @@ def test_an_old_snapshot_keeps_its_rows(world: World, reader: CountingReader) ->
 
 def test_the_cache_uses_no_more_memory_than_its_limit() -> None:
     """A cached batch once kept all columns alive that were ever made for its rows."""
-    kept, region, before = ColumnCache(1 << 20), dict[str, int](), pa.total_allocated_bytes()
+    kept, region, before = ColumnCache(1 << 20), regions.DecodedColumns(), pa.total_allocated_bytes()
     for form in range(50):
         array = pa.array(range(12_500), pa.int64())
         kept.keep_region_column(region, form, array)
@@ -365,6 +365,27 @@ def test_the_cache_uses_no_more_memory_than_its_limit() -> None:
             kept.batch(region, 1000 + earlier)
     del array
     assert pa.total_allocated_bytes() - before <= 1 << 20
+
+
+def test_scans_of_a_changing_table_leave_nothing_of_its_earlier_states(world: World, reader: CountingReader) -> None:
+    sizes = []
+    for number in range(1, 41):
+        world.put({KEYS[0]: number, KEYS[7]: None, b"x": number})
+        for _ in range(2):
+            assert world.numbers()[0] == reader.read()[0][-1] == number
+        sizes.append((world.cache.size_bytes, pa.total_allocated_bytes()))
+    assert sizes[-1][0] == sizes[5][0]
+    assert sizes[-1][1] <= sizes[5][1]
+
+
+def test_a_region_does_not_get_the_columns_of_a_freed_one() -> None:
+    kept = ColumnCache()
+    for number in range(20):
+        region = regions.DecodedColumns()  # usually at the address of the last one
+        assert kept.region_columns(region, [1]) == [None]
+        kept.keep_region_column(region, 1, array := pa.array([number]))
+        assert kept.region_columns(region, [1]) == [array]
+        del region
 
 
 def test_chunks_shared_by_row_reads_count_once(world: World) -> None:

@@ -11,11 +11,13 @@
 Invariants:
 - One rule keeps values valid.  A value is found by what it was made of: a block never changes, and a merged delta counts only while
   no write has touched its segment.  So nothing is ever invalidated one by one.
-- A value that is found by the identity of an object holds that object, so that no other object can get its identity.
+- A value that is found by the identity of an object, its owner, does not keep that object alive, and is dropped after it.
 
 For one thread, except for `writes`.
 """
 
+import weakref
+from collections import deque
 from collections.abc import Hashable, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -92,6 +94,8 @@ class ColumnCache:
         """For each block, values by key, and their size."""
         self._bytes_max = bytes_max
         self._forms: dict[Any, int] = {}
+        self._orphans: deque[Hashable] = deque()
+        """Keys of the values whose owners were freed since the last `_keep_of`.  Any thread may add to them."""
         self.writes = WriteTracker(self._values.drop)
 
     @property
@@ -205,9 +209,9 @@ class ColumnCache:
     def keep_region_column(self, region: object, form: int, array: pa.Array, *, block: Hashable = None) -> None:
         """Cache a column of a merged region; block: the identity of the block whose own column it is."""
         if block is None:
-            self._values.put((id(region), form), (array, region), _ARRAY_BYTES + array.nbytes)
+            self._keep_of(region, form, array, _ARRAY_BYTES + array.nbytes)
         else:
-            self._values.put((id(region), form), (array, region), _ARRAY_BYTES, [(block, form)])
+            self._keep_of(region, form, array, _ARRAY_BYTES, [(block, form)])
 
     def batch(self, region: object, form: int) -> CachedBatch | None:
         """Return the rows of a merged region, if they are cached."""
@@ -216,13 +220,13 @@ class ColumnCache:
 
     def keep_batch(self, region: object, form: int, batch: CachedBatch, forms: Sequence[int]) -> None:
         """Cache the rows of a merged region; forms: of its columns, which are cached too."""
-        self._values.put((id(region), form), (batch, region), _BATCH_BYTES, [(id(region), each) for each in forms])
+        self._keep_of(region, form, batch, _BATCH_BYTES, [(id(region), each) for each in forms])
 
     def is_requested_again(self, region: object, form: int) -> bool:
         """Return whether somebody requested the rows of a region before, not long ago, and note this request."""
         if self._of(region, -form) is not None:
             return True
-        self._values.put((id(region), -form), (True, region), _REQUEST_BYTES)
+        self._keep_of(region, -form, True, _REQUEST_BYTES)
         return False
 
     def span(self, span: Span) -> Any:
@@ -239,11 +243,18 @@ class ColumnCache:
 
     def keep_span_column(self, rows: object, form: int, column: Any, size_bytes: int, parts: Sequence[Hashable]) -> None:
         """Cache a column of the visible rows of a span; parts: blocks and regions whose columns it shares; size_bytes: beside these."""
-        self._values.put((id(rows), form), (column, rows), size_bytes + _CHUNK_BYTES * len(parts), [(part, form) for part in parts])
+        self._keep_of(rows, form, column, size_bytes + _CHUNK_BYTES * len(parts), [(part, form) for part in parts])
 
     def _of(self, owner: object, form: int) -> Any:
         found = self._values.get((id(owner), form))
-        return None if found is None else found[0]
+        return None if found is None or found[1]() is not owner else found[0]
+
+    def _keep_of(self, owner: object, form: int, value: Any, size_bytes: int, made_of: Sequence[Hashable] = ()) -> None:
+        key, orphans = (id(owner), form), self._orphans
+        # First, because this owner may have the identity of a freed one.
+        while orphans:
+            self._values.drop(orphans.popleft())
+        self._values.put(key, (value, weakref.ref(owner, lambda _: orphans.append(key))), size_bytes, made_of)
 
 
 def _newest(segment: Segment, merged: MergedDelta) -> Timestamp:

@@ -15,6 +15,7 @@ Invariants:
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import numpy as np
@@ -55,8 +56,9 @@ DECODED_COLUMNS_MAX = 32
 _NO_EXTENTS = Extents(())
 
 
-class SpanRows(NamedTuple):
-    """The visible rows of a span."""
+@dataclass(slots=True, weakref_slot=True, eq=False)
+class SpanRows:
+    """The visible rows of a span.  It owns the span's columns in the cache, which needs a weak reference."""
 
     regions: Sequence[Region]
     """The regions with visible rows."""
@@ -158,7 +160,7 @@ def _combine(
     extents = Extents([segment.entry for segment in cover.segments if segment.entry is not None and segment.entry.rows])
     if extents.excluded(request.bounds):
         return rows
-    rows = rows._replace(cover=cover, extents=extents)
+    rows = replace(rows, cover=cover, extents=extents)
     cache.keep_span(request.span, rows, sum(merged_bytes(*region.over) for region in found))
     return rows
 

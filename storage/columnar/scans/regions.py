@@ -36,6 +36,12 @@ KEPT_ROWS_MAX = 4 * DELTA_CHUNK_ROWS
 NO_WRITES: Layer = ([], [])
 
 
+class DecodedColumns(dict[Any, Patch]):
+    """Columns of the rows over a block, by their forms.  It owns the region's values in the cache, which needs a weak reference."""
+
+    __slots__ = ("__weakref__",)
+
+
 class Region(NamedTuple):
     """A span of keys with at most one block: the block's visible rows, and the newer rows over them."""
 
@@ -51,7 +57,7 @@ class Region(NamedTuple):
     """Whether each row over the block replaces one in `rows`, which then is a slice."""
     end: bytes
     """End of the region's span."""
-    decoded: dict[Any, Patch] | None = None
+    decoded: DecodedColumns | None = None
     """Decoded columns of the rows over the block.  None if the region is not cached."""
 
     @property
@@ -146,7 +152,7 @@ def _block_and_gap(blocks: Blocks, entry: BlockEntry | None, request: Request) -
         rows += len(region.over[0])
         may_keep = may_keep and rows <= KEPT_ROWS_MAX
         if may_keep:
-            region = region._replace(decoded={})
+            region = region._replace(decoded=DecodedColumns())
             made.append(region)
             size_bytes += merged_bytes(*region.over)
         yield region
