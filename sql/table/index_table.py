@@ -19,6 +19,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.table.table_rows import VERSIONS_KEPT
 from dsdb.sql.types.collation import DEFAULT_NAME
 from dsdb.sql.types.sql_type import BYTEA, UUID
 
@@ -27,21 +28,21 @@ _ENTRY = ColumnDescriptor(column_id=0, name="entry", type=UUID, nullable=False)
 _PLACE = ColumnDescriptor(column_id=1 << 30, name="place", type=BYTEA, nullable=False)
 """The second column in the index of an EXCLUDE constraint (`exclusion.rule`), with an id that no table reaches."""
 _TABLES_MAX = 4096
-"""Tables of indexes in the cache."""
-_made: dict[tuple[int, int, int], tuple[TableDescriptor, TableDescriptor]] = {}
-"""(table id, version, index id) → the index's table, and the table that it was made for."""
+"""Table versions in the cache."""
+_made: dict[tuple[int, int], tuple[TableDescriptor, dict[int, TableDescriptor]]] = {}
+"""(table id, version modulo VERSIONS_KEPT) → the table, and the tables of its indexes by index id."""
 
 
 def index_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescriptor:
     """Return a secondary index as a table."""
-    identity = (table.table_id, table.version, index.index_id)
+    identity = (table.table_id, table.version % VERSIONS_KEPT)
     found = _made.get(identity)
     # A process may hold several catalogues (tests, embedded nodes), which use the same ids for different tables.
     if found is None or (found[0] is not table and found[0] != table):
         if len(_made) >= _TABLES_MAX:
             _made.clear()
-        found = _made[identity] = (table, _made_table(table, index))
-    return found[1]
+        found = _made[identity] = (table, {})
+    return found[1].get(index.index_id) or found[1].setdefault(index.index_id, _made_table(table, index))
 
 
 def is_inverted(index: IndexDescriptor) -> bool:

@@ -283,12 +283,14 @@ def out_of_range(what: str, error: ValueRangeError) -> SqlError:
 
 _ROWS_MAX = 4096
 """Compiled table versions in the cache."""
+VERSIONS_KEPT = 8
+"""Of one table.  Each version lists all earlier layouts, so keeping all would take quadratic memory."""
 _compiled: dict[tuple[int, int, int], TableRows] = {}
 
 
 def rows_of(table: TableDescriptor) -> TableRows:
     """Return the codec for a table's rows."""
-    identity = (table.table_id, table.version, table.primary.index_id)
+    identity = (table.table_id, table.version % VERSIONS_KEPT, table.primary.index_id)
     rows = _compiled.get(identity)
     # A process may hold several catalogues (tests, embedded nodes), which use the same ids for different tables.
     if rows is None or (rows.table is not table and rows.table != table):
