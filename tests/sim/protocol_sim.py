@@ -335,6 +335,10 @@ class Simulation:
 
     async def _check_equal(self) -> None:
         """Wait until the replicas of each range have the same contents.  Raises Violation."""
+        for host in self.hosts:
+            if host.node is not None:
+                # The fault `busy` stands for small statements.  They have ended, so followers merge at full speed, as real ones do.
+                host.node.store._context.pacer.is_yielding = False
         end = self.heap.now + EQUAL_S
         while difference := differing(self.hosts):
             if self.heap.now > end:
