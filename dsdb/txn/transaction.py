@@ -210,6 +210,14 @@ class KvTransaction(TxnReads, eq=False):
 
     # ---- Committing ----
 
+    async def check_locks(self, savepoint: int | None) -> None:
+        """Make the commit's checks of locked rows now; see `dsdb.sql.ports.transactions.Transaction.check_locks`."""
+        if self._weak is not None and (checks := self._weak.checks.of_keys_before(savepoint)):
+            try:
+                await checks.refresh(self._sender, self.attempt, await self._sender.fresh())
+            except KvError as error:
+                raise self.port_error(error) from error
+
     async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
         """Commit; see `dsdb.sql.ports.transactions.Transaction.commit`.
 

@@ -192,6 +192,12 @@ class Transaction(Protocol):
     async def read_timestamp(self) -> Timestamp:
         """Return the timestamp of all reads.  The first call fetches it from the oracle."""
 
+    async def check_locks(self, savepoint: int | None) -> None:
+        """Below SERIALIZABLE, raise TransactionRetryError if a row has changed that was locked before a savepoint, or without one at all.
+
+        That happens only if the lock was lost, and the commit would fail too.  Raises PortError.
+        """
+
     async def advance(self) -> None:
         """Under SERIALIZABLE, let later reads see all that is committed now.  Raises TransactionRetryError if a row read has changed."""
 

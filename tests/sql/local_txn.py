@@ -203,6 +203,9 @@ class LocalTransaction:
         self._check(point_span(key) for key, is_locked in zip(keys, locked) if is_locked)
         return [(is_locked, value if is_locked else None) for is_locked, value in zip(locked, await self.get(keys))]
 
+    async def check_locks(self, savepoint: int | None) -> None:
+        """These locks are never lost."""
+
     async def advance(self) -> None:
         ts, newer = await self.read_timestamp(), self.store.timestamp()
         error = StatementRetryError if self.isolation is Isolation.READ_COMMITTED else TransactionRetryError

@@ -110,6 +110,11 @@ class Checks:
         chosen.present = {key: self.present[key] for key in keys if key in self.present}
         return chosen
 
+    def of_keys_before(self, savepoint: int | None) -> "Checks":
+        """Return the checks of all single keys, or of those that were first made before a savepoint."""
+        tables = (self.keys, self.present)
+        return self.of_keys([key for table in tables for key, check in table.items() if savepoint is None or check.sequence <= savepoint])
+
     def remove(self, keys: Iterable[bytes]) -> None:
         """Forget the checks of some single keys."""
         for key in keys:

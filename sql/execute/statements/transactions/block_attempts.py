@@ -3,6 +3,7 @@
 Invariants:
 - A statement that holds the catalogue leaves it to the transaction only if its lease covers the read timestamp.
 - Below SERIALIZABLE, the commit still checks all that a schema change has read.
+- A transaction that has lost a row lock gets a conflict, and not the violation that the row's next holder has caused.
 
 Not here: what follows a failed attempt (`replay`).
 """
@@ -37,6 +38,8 @@ from dsdb.storage.timestamp import from_milliseconds
 
 _OF_MISSING_OBJECTS = frozenset({"42P01", "42703", "42704", "42883", "3F000"})
 """SQLSTATEs for a table, column, type or other object, function, or schema that does not exist."""
+_OF_CONSTRAINTS = "23"
+"""The class of SQLSTATEs for violated constraints."""
 _OLD_CATALOG_HINT = (
     "The schema has changed since this transaction first read. Run it again; at READ COMMITTED with isolation_mode = 'postgres', "
     "each statement sees the present schema."
@@ -108,6 +111,8 @@ class BlockAttempts:
                 # The key may be that of another change of the same table, whose new indexes have the same ids.
                 await self._services.catalogs.renew()
                 draft.check_unchanged(draft.changes, session.temporary.shown_in(await self.present_catalog()))
+            if isinstance(error, KeyExistsError) or error.sqlstate.startswith(_OF_CONSTRAINTS):
+                await transaction.txn.check_locks(transaction.statement_mark)
             raise
         if result.batches is not None:
             result.batches = waiting = self._services.waiting(result.batches, result.columns)
