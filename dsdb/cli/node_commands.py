@@ -48,7 +48,7 @@ node_command.add_command(rotate_key)
 
 
 @node_command.command("ls")
-@url_argument()
+@url_argument(is_default_of_option=True)
 @format_option
 @certs_dir_option
 def list_nodes(output_format: str, url: str) -> None:

@@ -24,7 +24,7 @@ Row = dict[str, Any]
 
 
 @click.command("upgrade-check")
-@url_argument()
+@url_argument(is_default_of_option=True)
 @certs_dir_option
 def upgrade_check(url: str) -> None:
     """Say whether any one node may stop now without a pause, as in a rolling restart.

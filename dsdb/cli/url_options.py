@@ -18,18 +18,23 @@ def check_url(_: click.Context, __: click.Parameter, url: str | None) -> str | N
     return url
 
 
-def url_argument(*, allows_directory: bool = False) -> Callable[[Command], Command]:
-    """Add the argument URL and the option --url, either of which gives the parameter `url`."""
+def url_argument(*, allows_directory: bool = False, is_default_of_option: bool = False) -> Callable[[Command], Command]:
+    """Add the argument URL and the option --url, either of which gives the parameter `url`.
+
+    is_default_of_option: the default belongs to the option and not to the argument, as released versions of the command have it.
+    """
     check = None if allows_directory else check_url
+    of_argument, of_option = (None, DEFAULT_URL) if is_default_of_option else (DEFAULT_URL, None)
 
     def add(command: Command) -> Command:
-        @click.argument("argument", metavar="[URL]", required=False, callback=check)
-        @click.option("--url", callback=check, help=f"The same as the argument.  [default: {DEFAULT_URL}]")
+        @click.argument("argument", metavar="[URL]", default=of_argument, required=False, callback=check)
+        @click.option("--url", default=of_option, callback=check, help=f"The same as the argument.  [default: {DEFAULT_URL}]")
         @functools.wraps(command)
         def with_url(argument: str | None, url: str | None, **others: Any) -> None:
-            if argument and url and argument != url:
+            given = {argument, url} - {None, DEFAULT_URL}
+            if len(given) > 1:
                 raise click.UsageError(f"two URLs were given: {argument} and {url}")
-            command(url=argument or url or DEFAULT_URL, **others)
+            command(url=given.pop() if given else DEFAULT_URL, **others)
 
         return with_url
 
