@@ -115,7 +115,10 @@ async def _raise_version(setting: ClusterSetting, text: str | None, execution: E
     if version < execution.catalog.format:
         raise UnchangeableSettingError(f'cluster setting "{setting.name}" cannot be lowered or reset', hint=setting.description)
     execution.release_catalog()
-    await catalogs.raise_format(f"version {version} of the cluster is", version, committed=execution.session.note_commit)
+    what = f"version {version} of the cluster is"
+    if version == execution.catalog.format:
+        await catalogs.check_versions(what, version, is_final=True)  # success still says that no node is older
+    await catalogs.raise_format(what, version, committed=execution.session.note_commit)
 
 
 async def _translate_refusal(command: Awaitable[T]) -> T:
