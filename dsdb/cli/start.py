@@ -53,6 +53,7 @@ from dsdb.sql.resources.sized_cache import eviction_listeners
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
 from dsdb.storage.errors import DiskError, OpenFilesError, StorageError, full_disk_reason
+from dsdb.store.store_config import ROWS_CACHE_BYTES
 
 SWITCH_INTERVAL_S = 0.0005
 """How long a thread of the engine or the disk may keep the event loop waiting.  Python's 5 ms would halve the durable writes."""
@@ -269,6 +270,7 @@ def start_command(
     insecure: bool,
 ) -> None:
     """Start a node: found a cluster, restart the store's own, or (--join) join one."""
+    cache_bytes = memory_bytes() // CACHE_PART if cache is None else cache << 20
     try:
         config = NodeConfig(
             store=None if memory else store,
@@ -282,7 +284,8 @@ def start_command(
             certs_dir=certs_dir,
             dead_after_s=dead_after,
             cores=usable_cores(),
-            cache_bytes=memory_bytes() // CACHE_PART if cache is None else cache << 20,
+            cache_bytes=cache_bytes,
+            rows_cache_bytes=min(cache_bytes, ROWS_CACHE_BYTES),
             query_bytes=query_memory << 20,
             python=PythonConfig(workers=python_workers, timeout_s=python_timeout, memory_bytes=python_memory << 20) if python else None,
         )

@@ -40,8 +40,8 @@ from tests.migrate.databases import LOGICAL, PATIENCE_S, is_copied, run, wait_un
 
 RELEASE = "b55d6884"
 NODES, SURVIVORS = 6, 3
-OPTIONS = ("--cache", "64")
-"""This also gives the least room for plans.  The other caches fill slowly, and GROWTH_MAX must leave room for that."""
+OPTIONS = ("--cache", "32")
+"""So that the column cache is full before the second half.  Other caches fill slowly, and GROWTH_MAX leaves room for that."""
 KINDS = ("kill", "pause", "isolate", "one-way cut", "disk full")
 FAULT_S = (1.0, 4.0, 12.0)
 SAMPLE_S = 2.0
