@@ -1,4 +1,4 @@
-"""How a command is told where the cluster is.  All take --url; those without other arguments also take the URL as their argument."""
+"""The default URL of commands, its check, and the decorator of commands that take the URL as an argument or as --url."""
 
 import functools
 from collections.abc import Callable
@@ -33,7 +33,7 @@ def url_argument(*, allows_directory: bool = False, is_default_of_option: bool =
         def with_url(argument: str | None, url: str | None, **others: Any) -> None:
             given = {argument, url} - {None, DEFAULT_URL}
             if len(given) > 1:
-                raise click.UsageError(f"two URLs were given: {argument} and {url}")
+                raise click.UsageError(f"two URLs were given: {argument} and {url}; give only one")
             command(url=given.pop() if given else DEFAULT_URL, **others)
 
         return with_url

@@ -1,4 +1,4 @@
-"""The command of the simulations that add one feature's clients and invariants to whole nodes.  It takes the options of `node_search`."""
+"""The command of the simulations that add one feature's clients and invariants to whole nodes.  It takes --seed, --search and --verbose."""
 
 from collections import Counter
 from collections.abc import Callable
