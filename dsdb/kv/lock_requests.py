@@ -125,6 +125,8 @@ class PassedLock(msgspec.Struct, frozen=True, array_like=True, gc=False):
     start_ts: Timestamp
     mode: LockMode
     savepoint: int
+    silent_s: float = 0.0
+    """Time since the last heartbeat, so that the lock of a dead gateway expires however often the lease moves."""
 
 
 class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

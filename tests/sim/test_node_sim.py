@@ -71,6 +71,11 @@ def test_a_statement_ends_although_two_of_its_steps_meet_outages() -> None:
 
 
 @pytest.mark.long
+def test_the_lock_of_a_dead_gateway_expires_while_its_lease_moves() -> None:
+    simulate(1249000, 20)
+
+
+@pytest.mark.long
 def test_a_sequence_whose_issuer_cannot_be_reached_gives_57p03() -> None:
     simulate(7005, 20, ("one-way out", "join"), clients=("count", "numbers"))
 

@@ -146,6 +146,14 @@ def test_a_silent_holder_loses_its_locks_to_the_first_in_the_queue() -> None:
     assert ask(locks, 4, b"b", wait=LockWait.NOWAIT, now=2 * SILENCE_S).state is ClaimState.GRANTED
 
 
+def test_the_silence_of_a_holder_goes_on_at_the_next_leaseholder() -> None:
+    first, second = table(), table()
+    ask(first, 1, b"a")
+    second.take_over(first.passed_on(b"", (), SILENCE_S - 1), 100)
+    assert ask(second, 2, b"a", wait=LockWait.NOWAIT, now=100.9).state is ClaimState.REFUSED
+    assert ask(second, 2, b"a", wait=LockWait.NOWAIT, now=101).state is ClaimState.GRANTED
+
+
 def test_a_newcomer_does_not_pass_the_queue_of_a_silent_holder() -> None:
     locks = table()
     ask(locks, 1, b"a")

@@ -20,6 +20,7 @@ Invariants:
 Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease (`requests/lock_request_server`).  Time is an argument.
 """
 
+import math
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -486,7 +487,7 @@ class LockTable:
                 self._weaken(attempt, key, None)
         self._pass_on(now)
 
-    def passed_on(self, start: bytes, ending: Container[AttemptId]) -> tuple[PassedLock, ...]:
+    def passed_on(self, start: bytes, ending: Container[AttemptId], now: float) -> tuple[PassedLock, ...]:
         """Return the locks at and above a key for the next leaseholder, each after those that it has strengthened."""
         found: list[PassedLock] = []
         size_bytes = 0
@@ -496,7 +497,7 @@ class LockTable:
                 continue
             for key, hold in holds.items():
                 while hold is not None and key >= start and size_bytes < PASSED_BYTES_MAX:
-                    found.append(PassedLock(key, attempt, hold.rank[0], hold.mode, hold.savepoint))
+                    found.append(PassedLock(key, attempt, hold.rank[0], hold.mode, hold.savepoint, now - self._heard_at[attempt]))
                     hold, size_bytes = hold.weaker, size_bytes + len(key)
         return tuple(reversed(found))
 
@@ -505,7 +506,7 @@ class LockTable:
         for lock in locks:
             if not self._conflicting(lock.attempt, lock.key, lock.mode):
                 self._hold(lock.key, _Hold((lock.start_ts, lock.attempt), lock.mode, lock.savepoint, now, None))
-                self._heard_at[lock.attempt] = now
+                self._heard_at[lock.attempt] = max(now - lock.silent_s, self._heard_at.get(lock.attempt, -math.inf))
 
     # ---- Views ----
 

@@ -30,7 +30,7 @@ class LockHandover:
         if not (replica.has_served and self._context.cluster_format.can_commit_at_nodes()):
             return ()
         ending = {attempt for proposal in replica.pending.values() for attempt in attempts_ended_by(proposal.command)}
-        return replica.locks.passed_on(start, ending | self._context.committing)
+        return replica.locks.passed_on(start, ending | self._context.committing, self._context.clock.now())
 
     def _send(self, replica: Replica, to: StoreId) -> None:
         if self._context.cluster_format.can_commit_at_nodes():
