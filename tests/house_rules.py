@@ -477,6 +477,17 @@ def errors_are_ascii(tree: Tree) -> Iterator[Fault]:
                 yield source.fault(node, "a message that is not ASCII", 'write "..." for an omission')
 
 
+_UNGUARDED_REPETITION = re.compile(r"(?<!\(\?!\))(?<!\()\)[*+]\+")
+
+
+def possessive_groups_are_guarded(tree: Tree) -> Iterator[Fault]:
+    """A possessive group of a regular expression ends in `|(?!)`, or Python before 3.11.5 keeps a repetition that fails halfway."""
+    for source in tree.sources:
+        for node in source.nodes if source.is_product else ():
+            if isinstance(node, ast.Constant) and _UNGUARDED_REPETITION.search(str(node.value)):
+                yield source.fault(node, "a possessive group", "add the alternative |(?!) at its end")
+
+
 def errors_are_caught_by_name(tree: Tree) -> Iterator[Fault]:
     """`except Exception` needs a root of a task and a comment that says so.  `except BaseException` raises again, or is at a root, too."""
     for source in tree.sources:
@@ -684,6 +695,7 @@ RULES: tuple[Rule, ...] = (
     names_say_something,
     nothing_is_pickled,
     errors_are_ascii,
+    possessive_groups_are_guarded,
     errors_are_caught_by_name,
     no_event_loop_sleeps,
     pauses_read_snapshots,

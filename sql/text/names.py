@@ -12,9 +12,9 @@ _ONCE_RESERVED = word_set("ALTER DROP GLOB INSERT QUALIFY REGEXP REVOKE RLIKE RO
 """Nodes of released versions need quotes around these in a stored text."""
 KEYWORDS = frozenset({word.lower() for word in RESERVED | FUNCTION_NAMES | COLUMN_NAMES | _ONCE_RESERVED})
 """The names that need quotes somewhere."""
-_PART = r'\s*+(?:"(?:[^"]|"")*+"\s*+|[^."]++)'
+_PART = r'\s*+(?:"(?:[^"]|""|(?!))*+"\s*+|[^."]++)'
 """Unlike in PostgreSQL, a part without quotes may contain blanks, as in released versions."""
-_DOTTED_NAME = re.compile(rf"{_PART}(?:\.{_PART})*+")
+_DOTTED_NAME = re.compile(rf"{_PART}(?:\.{_PART}|(?!))*+")
 _COMPARED_MAX = 2_000
 """Names compared for a hint, which costs about ten microseconds each."""
 

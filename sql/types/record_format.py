@@ -22,8 +22,8 @@ from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 
 _NEEDS_QUOTES = re.compile(r'[(),"\\\t-\r ]')
-_FIELD = re.compile(r'(?:[^,)"\\]++|\\.|"(?:[^"\\]++|\\.)*+")*+', re.DOTALL)
-_PIECE = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|"")*+)"', re.DOTALL)
+_FIELD = re.compile(r'(?:[^,)"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
+_PIECE = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|""|(?!))*+)"', re.DOTALL)
 _ESCAPE = re.compile(r'\\(.)|"(")', re.DOTALL)
 _SELF_DESCRIBED = ValueShape(Kind.ROW, (ValueShape(Kind.BYTES), ValueShape(Kind.BYTES)))
 _TYPES_CACHED_MAX = 1_024

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _END = re.compile(rb"^\\\.\r?$", re.MULTILINE)
 _ESCAPE = re.compile(rb"\\(x[0-9a-fA-F]{1,2}|[0-7]{1,3}|[\s\S])")
 _LETTERS = {b"b": b"\b", b"f": b"\f", b"n": b"\n", b"r": b"\r", b"t": b"\t", b"v": b"\v"}
-_RECORD = re.compile(rb"(?:[^\\\n]|\\[\s\S])*+(?:\n|\Z)")
+_RECORD = re.compile(rb"(?:[^\\\n]|\\[\s\S]|(?!))*+(?:\n|\Z)")
 
 
 class PgTextPieces:

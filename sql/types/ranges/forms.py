@@ -30,10 +30,12 @@ _VALUES_CACHED_MAX = 256
 _BLANKS = " \t\n\r\f\v"
 _USUAL = re.compile(r'[(\[](?:"([^"\\]*)"|([^"\\,)\]]+))?,(?:"([^"\\]*)"|([^"\\,)\]]+))?[)\]]')
 """Matches a range without escapes."""
-_BOUND = re.compile(r'(?:[^,)\]"\\]++|\\.|"(?:[^"\\]++|\\.)*+")*+', re.DOTALL)
-_ESCAPES = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|"")*+)"', re.DOTALL)
+_BOUND = re.compile(r'(?:[^,)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
+_ESCAPES = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|""|(?!))*+)"', re.DOTALL)
 _QUOTED_ESCAPES = re.compile(r'[\\"](.)', re.DOTALL)
-_ITEM = re.compile(rf'[{_BLANKS}]*+(empty|[(\[](?:[^)\]"\\]++|\\.|"(?:[^"\\]++|\\.)*+")*+[)\]])[{_BLANKS}]*+', re.DOTALL | re.IGNORECASE)
+_ITEM = re.compile(
+    rf'[{_BLANKS}]*+(empty|[(\[](?:[^)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+[)\]])[{_BLANKS}]*+', re.DOTALL | re.IGNORECASE
+)
 _IS_EMPTY, _HAS_LOWER, _HAS_UPPER, _NO_LOWER, _NO_UPPER = 1, 2, 4, 8, 16
 """The flags of the binary form."""
 _LENGTH = struct.Struct(">I")

@@ -9,7 +9,7 @@ CREATE TABLE
 SELECT to_regclass(''), to_regclass(' '), to_regclass('.'), to_regclass('""'), to_regclass('t.'), to_regclass(' public . "t" '), to_regclass('a b'), to_regtype(''), to_regproc(''), to_regrole('.');
 ---
 to_regclass | to_regclass | to_regclass | to_regclass | to_regclass | to_regclass | to_regclass | to_regtype | to_regproc | to_regrole
-NULL | NULL | NULL | NULL | t | t | "a b" | NULL | NULL | NULL
+NULL | NULL | NULL | NULL | NULL | t | "a b" | NULL | NULL | NULL
 SELECT 1
 
 SELECT ''::regclass;
