@@ -61,7 +61,21 @@ def _needs_cut(table: TableDescriptor, draft: CatalogDraft, after: Catalog, writ
         return False  # no subscriber has this new table yet: it is sent whole, or not at all
     if moves:
         return bool(was or will or last)
-    return was != will and not (last is not None and last.copy_id and not last.is_followed)
+    differs = was != will or (bool(was) and _reuses_column_name(first, table, new))
+    return differs and not (last is not None and last.copy_id and not last.is_followed)
+
+
+def _reuses_column_name(first: object, old: TableDescriptor, new: TableDescriptor | None) -> bool:
+    """Tell whether a change renames a column to the name that another one had when the transaction began.
+
+    Subscribers match columns by name, so under that name earlier writes would go into the wrong column.
+    """
+    if new is None or not isinstance(first, TableDescriptor):
+        return False
+    owners = {column.name: column.column_id for column in first.columns}
+    names = {column.column_id: column.name for column in old.columns if not column.hidden}
+    renamed = [column for column in new.columns if names.get(column.column_id, column.name) != column.name]
+    return any(owners.get(column.name, column.column_id) != column.column_id for column in renamed)
 
 
 def last_cut(draft: CatalogDraft | None, table: TableDescriptor) -> Cut | None:
@@ -76,7 +90,7 @@ def note_write(draft: CatalogDraft, table: TableDescriptor) -> None:
     if cut.rows_id == table.rows_id:
         raise FeatureNotSupportedError(
             f'cannot write to table "{table.name}" both before and after a change of how it is published',
-            detail="The transaction has changed its name, its parent or its publications, and subscribers could not tell the writes apart.",
+            detail="The transaction has changed its name, its parent or its publications, or given one column the name of another.",
             hint="Make that change before all writes to the table or after them, or commit first.",
         )
     cut.is_followed = True

@@ -189,6 +189,19 @@ async def test_writes_are_sent_as_their_table_was_published_then(scene: Scene) -
 
 
 @on_a_node
+async def test_a_write_is_not_sent_under_the_name_of_another_column(scene: Scene) -> None:
+    await scene.follow("CREATE TABLE t (id INT PRIMARY KEY, n INT); CREATE PUBLICATION p FOR TABLE t")
+    await scene.sent("INSERT INTO t VALUES (1, 1)")
+    replace = "ALTER TABLE t ADD m INT; UPDATE t SET m = n * 10; ALTER TABLE t DROP n; ALTER TABLE t RENAME m TO n"
+    assert await scene.sent(replace) == [["relation t d *id m", "update t 1,10"]]
+    with refused("0A000"):
+        await scene.sql.rows(f"{replace}; INSERT INTO t VALUES (2, 2)")
+    assert await scene.sent(
+        "INSERT INTO t VALUES (2, 2); ALTER TABLE t RENAME n TO k; ALTER TABLE t RENAME k TO n; INSERT INTO t VALUES (3, 3)"
+    ) == [["relation t d *id n", "insert t 2,2", "insert t 3,3"]]
+
+
+@on_a_node
 async def test_a_column_that_a_job_fills_changes_no_row(scene: Scene) -> None:
     await scene.follow("CREATE TABLE t (id INT PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t")
     await scene.sent("INSERT INTO t SELECT generate_series(1, 3000)")
