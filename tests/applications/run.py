@@ -53,6 +53,7 @@ TRIED_PACKAGES = {
     "activerecord_schema": "ruby-activerecord",
     "exporter_metrics": "prometheus-postgres-exporter",
     "gitea_issues": "gitea",
+    "pgboss_queue": "pg-boss@10",
     "pgloader_sqlite": "pgloader",
 }
 """The package that a script tries, unless it is the first one from PyPI."""
