@@ -17,6 +17,11 @@ def node_of_attempt(attempt: AttemptId) -> NodeId:
     return NodeId(int.from_bytes(attempt[:3], "big"))
 
 
+def start_of_attempt(attempt: AttemptId) -> int:
+    """Return when the node that began an attempt was started, in milliseconds."""
+    return int.from_bytes(attempt[3:10], "big")
+
+
 SYSTEM_RANGE = RangeId(1)
 """The range that holds meta and system keys; see `dsdb.storage.keys`."""
 FIRST_TABLE_RANGE = RangeId(2)

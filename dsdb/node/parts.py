@@ -202,6 +202,7 @@ class NodeParts:
         )
         resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner)
         self.store.use_pusher(resolver)
+        self.store.use_orphan_test(self.directory.is_orphaned)
         self.store.changes.read_leaving_nodes = partial(read_leaving_nodes, self.router)
         self.janitor = Janitor(self.store.abandoned_txns, self.router, self.oracle, resolver, self.cleaner, self.txn_counters, self.tasks)
         self.transactions = TransactionFactory(
@@ -560,7 +561,9 @@ class NodeParts:
         if advertised.port == 0:
             advertised = Address(advertised.host, address.port)
         own, started_ms = self.identity, self.directory.next_start_ms(self.identity.node_id, self._clock.wall_ms())
-        return NodeEntry(own.node_id, own.store_id, advertised.host, advertised.port, started_ms, config.locality, formats.CLUSTER)
+        return NodeEntry(
+            own.node_id, own.store_id, advertised.host, advertised.port, started_ms, config.locality, formats.CLUSTER, started_ms
+        )
 
     def hear_announcement(self, commit: Announcement) -> None:
         """Let listeners expect the notifications of a commit.  Reading up to its timestamp then needs no oracle."""

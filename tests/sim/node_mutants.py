@@ -220,7 +220,7 @@ def commits_with_an_intent_above(patch: pytest.MonkeyPatch) -> None:
 def low_water_is_forgotten(patch: pytest.MonkeyPatch) -> None:
     """A new leaseholder creates a record whose tombstone may have been lost with the old lease (rule 15)."""
 
-    def begin(self: VolatileTxnState, low: Timestamp) -> None:
+    def begin(self: VolatileTxnState, *_: object) -> None:
         self._pushes.clear()
         self._tombstones.clear()
 
@@ -415,8 +415,8 @@ def pending_records_commit_below_the_low_water(patch: pytest.MonkeyPatch) -> Non
     flushes_at_once(patch)
     begin = VolatileTxnState.begin_lease
 
-    def without(self: VolatileTxnState, low: Timestamp) -> None:
-        begin(self, low)
+    def without(self: VolatileTxnState, *arguments: Any) -> None:
+        begin(self, *arguments)
         self.push_low = MIN_TIMESTAMP
 
     patch.setattr(VolatileTxnState, "begin_lease", without)

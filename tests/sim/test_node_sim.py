@@ -76,6 +76,11 @@ def test_the_lock_of_a_dead_gateway_expires_while_its_lease_moves() -> None:
 
 
 @pytest.mark.long
+def test_nobody_waits_for_a_gateway_that_has_restarted() -> None:
+    simulate(1230007, 20)
+
+
+@pytest.mark.long
 def test_a_sequence_whose_issuer_cannot_be_reached_gives_57p03() -> None:
     simulate(7005, 20, ("one-way out", "join"), clients=("count", "numbers"))
 

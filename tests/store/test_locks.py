@@ -154,6 +154,13 @@ def test_the_silence_of_a_holder_goes_on_at_the_next_leaseholder() -> None:
     assert ask(second, 2, b"a", wait=LockWait.NOWAIT, now=101).state is ClaimState.GRANTED
 
 
+def test_a_holder_whose_gateway_has_restarted_loses_its_locks_at_once() -> None:
+    locks = LockTable(silence_max_s=SILENCE_S, locks_max=10, is_orphaned=lambda each: each == attempt(1))
+    ask(locks, 1, b"a")
+    ask(locks, 2, b"b")
+    assert ask(locks, 3, b"a", b"b", wait=LockWait.SKIP).locked == [True, False]
+
+
 def test_a_newcomer_does_not_pass_the_queue_of_a_silent_holder() -> None:
     locks = table()
     ask(locks, 1, b"a")

@@ -13,7 +13,7 @@ from contextlib import suppress
 import msgspec
 
 from dsdb.env import Address
-from dsdb.kv.ids import NodeId, StoreId
+from dsdb.kv.ids import AttemptId, NodeId, StoreId, node_of_attempt, start_of_attempt
 from dsdb.storage import formats
 from dsdb.storage.engine import Engine, Family
 from dsdb.storage.errors import DiskFullError, WriteStallError
@@ -36,6 +36,8 @@ class NodeEntry(msgspec.Struct, frozen=True, array_like=True):
     started_ms: int
     locality: tuple[tuple[str, str], ...] = ()
     format: int = 1
+    attempts_start_ms: int = 0
+    """The start in the ids of its attempts, which stays if `started_ms` is raised later.  Nodes before 0.4 do not send it."""
 
     @property
     def address(self) -> Address:
@@ -84,6 +86,11 @@ class Directory:
         """Return the time of a node's new start: after its last one, also if its clock went back."""
         known = self._nodes.get(node_id)
         return now_ms if known is None else max(now_ms, known.started_ms + 1)
+
+    def is_orphaned(self, attempt: AttemptId) -> bool:
+        """Say whether the node that began an attempt has restarted since."""
+        entry = self._nodes.get(node_of_attempt(attempt))
+        return entry is not None and start_of_attempt(attempt) < entry.attempts_start_ms
 
     def is_outdated(self, node_id: NodeId, format: int = formats.CLUSTER) -> bool:
         """Say whether a node runs a version that does not know a format of the cluster, by default the newest."""

@@ -139,7 +139,11 @@ class LockClaim:
 class LockTable:
     """The locks of one range at its leaseholder."""
 
-    def __init__(self, *, silence_max_s: float, locks_max: int, packed_bytes_max: int = 0) -> None:
+    def __init__(
+        self, *, silence_max_s: float, locks_max: int, packed_bytes_max: int = 0, is_orphaned: Callable[[AttemptId], bool] = lambda _: False
+    ) -> None:
+        """is_orphaned: tells whether the gateway of an attempt has restarted.  Such an attempt counts as silent at once."""
+        self._is_orphaned = is_orphaned
         self._packed = PackedLocks(packed_bytes_max)
         self._silence_max_s = silence_max_s
         self._locks_max = locks_max
@@ -460,7 +464,7 @@ class LockTable:
 
     def _take_from_silent(self, attempts: Iterable[AttemptId], now: float) -> None:
         for attempt in attempts:
-            if now - self._heard_at[attempt] >= self._silence_max_s:
+            if now - self._heard_at[attempt] >= self._silence_max_s or self._is_orphaned(attempt):
                 self._release_packs(attempt, 0)
                 for key in list(self._holds_of.get(attempt, ())):
                     self.abandoned += 1

@@ -66,8 +66,13 @@ class Leaseholder:
     @cached_property
     def locks(self) -> LockTable:
         """Return the row locks."""
-        config = self.context.config
-        return LockTable(silence_max_s=config.lock_silence_s, locks_max=config.locks_max, packed_bytes_max=config.packed_lock_bytes_max)
+        context, config = self.context, self.context.config
+        return LockTable(
+            silence_max_s=config.lock_silence_s,
+            locks_max=config.locks_max,
+            packed_bytes_max=config.packed_lock_bytes_max,
+            is_orphaned=lambda attempt: context.is_orphaned(attempt),
+        )
 
     @cached_property
     def cleanups(self) -> CleanupQueue:

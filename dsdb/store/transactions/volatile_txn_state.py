@@ -15,7 +15,7 @@ Invariants:
 Sans-I/O.  A request that waits for news of an attempt registers a callback.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import RecordReply
@@ -44,11 +44,11 @@ class VolatileTxnState:
         self.listening = 0
         """Number of registered callbacks."""
 
-    def begin_lease(self, low: Timestamp) -> None:
-        """Start a lease whose low water is `low`."""
+    def begin_lease(self, low: Timestamp, recorded: Iterable[AttemptId], now: float) -> None:
+        """Start a lease whose low water is `low`.  The silence of the attempts that have records counts from now."""
         self._pushes.clear()
         self._tombstones.clear()
-        self._heard_at.clear()
+        self._heard_at = dict.fromkeys(recorded, now)
         self._committing.clear()
         self.low = max(self.low, low)
         self.push_low = max(self.push_low, low)
