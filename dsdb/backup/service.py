@@ -27,7 +27,14 @@ from dsdb.backup.restoring import Restore, unfinished_warning
 from dsdb.backup.threads import in_thread
 from dsdb.backup.writing import Backup, check_free
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, InvalidParameterError, SqlError, WrongObjectTypeError
+from dsdb.sql.errors import (
+    FeatureNotSupportedError,
+    InsufficientPrivilegeError,
+    InvalidParameterError,
+    SqlError,
+    UndefinedFileError,
+    WrongObjectTypeError,
+)
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.as_of import moment_of
 from dsdb.sql.execute.context.services import Execution
@@ -72,6 +79,9 @@ class NodeBackups:
         moment = None
         if isinstance(statement, RestoreStatement) and statement.as_of is not None:
             moment = moment_of(statement.as_of, await execution.txn.read_timestamp())
+        if isinstance(statement, BackupStatement) and await in_thread(folder.is_missing):
+            hint = "INCREMENTAL adds to a full backup. Make one first, or check the path on the machine of this node."
+            raise UndefinedFileError(f"directory {folder.name} does not exist", hint=hint)
         chain, notices = await in_thread(latest_in, folder, moment) if statement.is_latest else (await in_thread(read_chain, folder), [])
         match statement:
             case BackupStatement():
@@ -163,7 +173,8 @@ def _check_kind(statement: BackupStatement | RestoreStatement, chain: Chain) -> 
     """Check that a statement about the cluster names a backup of one.  Raises WrongObjectTypeError."""
     folder, first = chain.links[0]
     if statement.is_cluster and first.cluster is None:
-        raise WrongObjectTypeError(f'{folder.name} is a backup of database "{first.database}", not of the cluster')
+        hint = "Name the directory of a cluster's backup. SHOW BACKUPS IN lists the backups below a directory."
+        raise WrongObjectTypeError(f'{folder.name} is a backup of database "{first.database}", not of the cluster', hint=hint)
 
 
 def _checked_place(statement: BackupRequest, execution: Execution) -> str:

@@ -362,8 +362,8 @@ def check_free(folder: BackupFolder) -> bool:
     """Check that a full backup may go into a directory, and tell whether one was begun there.  Raises DuplicateObjectError."""
     names = folder.sizes()
     if MANIFEST in names or (names and UNFINISHED not in names):
-        what = "holds a backup already" if MANIFEST in names else "is not empty"
-        raise DuplicateObjectError(f"{folder.name} {what}", hint="Give another directory.")
+        what, other = ("holds a backup already", ", or write INCREMENTAL to add to it") if MANIFEST in names else ("is not empty", "")
+        raise DuplicateObjectError(f"{folder.name} {what}", hint=f"Give another directory{other}.")
     return bool(names)
 
 

@@ -167,7 +167,8 @@ def recommission(node_id: int, url: str) -> None:
             return int(row[0] != "active")
 
         asking.wait(f"Recommissioning node {node_id}", left, unit="step", why=lambda: "the coordinator has not confirmed the new state yet")
-        click.echo(f"node {node_id} is active")
+        is_live = asking.rows("SELECT 1 FROM system.nodes WHERE node_id = ? AND is_live", (node_id,))
+        click.echo(f"node {node_id} is active{'' if is_live else ', but does not answer: start it, or decommission it'}")
 
 
 def _figure(asking: Asking, node_id: int, column: str, state: str) -> int:

@@ -75,6 +75,8 @@ def node_problems(nodes: Sequence[Row]) -> Iterator[str]:
             continue
         if not node["is_live"]:
             yield f"{name} does not answer: start it, or decommission it"
+        elif state == "draining":
+            yield f"{name} is draining: restart it if that is due, and then recommission it"
         elif state not in ("active", None):
             yield f"{name} is {state}: wait until it has left, or recommission it"
         elif node.get("behind") is None and is_counted:

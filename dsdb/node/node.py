@@ -287,7 +287,7 @@ class Node:
         try:
             http = HttpServer(self._http_listener or self._config.http, application, self._credentials)
         except OSError as error:
-            raise StartError(f"cannot listen at {self._config.http}: {error.strerror or error}.") from error
+            raise StartError(f"cannot listen at {self._config.http}: {error.strerror or error}. That is the address of --http.") from error
         self.http_address = http.address
         return http
 
@@ -306,7 +306,7 @@ class Node:
             )
             self._stop_asked.set()
 
-    def _other_cluster(self, address: Address, detail: str, parts: "NodeParts") -> str:
+    def _other_cluster(self, address: Address, parts: "NodeParts") -> str:
         """Explain how to join a cluster although the store belongs to another one."""
         store = self._config.store
         if len(parts.directory.entries()) == 1 and not parts.recovery.tables():
@@ -314,7 +314,7 @@ class Node:
                 f"the store {store} has a cluster of its own, as it was started without --join before, and holds no table: "
                 f"remove {store} and start again to join {address}."
             )
-        return f"{address} is of another cluster than the store {store}: {detail}. To join it, start with another directory."
+        return f"{address} is of another cluster than the store {store}. To join it, start with another directory."
 
     async def _check_join(self, parts: "NodeParts") -> None:
         """On a restart with --join, check that the named nodes belong to the store's cluster.  Skips nodes that do not answer."""
@@ -327,7 +327,7 @@ class Node:
                 reply = await parts.peers.call(probe_id, MEET, parts.membership.request(), timeout_s=2.0)
             except Refused as error:
                 if "belongs to cluster" in error.detail:
-                    raise StartError(self._other_cluster(address, error.detail, parts)) from error
+                    raise StartError(self._other_cluster(address, parts)) from error
                 log.warning("%s of --join refuses this node: %s", address, error.detail)
             except RpcError as error:
                 log.warning(
