@@ -24,7 +24,7 @@ from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.backup.own_keys import OPTIONS, with_own_keys
 from dsdb.backup.placing import warning
 from dsdb.backup.restoring import Restore, unfinished_warning
-from dsdb.backup.threads import in_thread
+from dsdb.backup.threads import UndefinedFileError, in_thread
 from dsdb.backup.writing import Backup, check_free
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
@@ -32,7 +32,6 @@ from dsdb.sql.errors import (
     InsufficientPrivilegeError,
     InvalidParameterError,
     SqlError,
-    UndefinedFileError,
     WrongObjectTypeError,
 )
 from dsdb.sql.execute.connection.result import Result
