@@ -89,7 +89,6 @@ from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.engine.python_pool import WorkerPool
 from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.execute.statements.executor import StatementExecutor
-from dsdb.storage import formats
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig
 from dsdb.tls.credentials import NodeCredentials
@@ -202,7 +201,7 @@ class NodeParts:
         )
         resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner)
         self.store.use_pusher(resolver)
-        self.store.use_orphan_test(self.directory.is_orphaned)
+        self.store.waits.is_orphaned = self.directory.is_orphaned
         self.store.changes.read_leaving_nodes = partial(read_leaving_nodes, self.router)
         self.janitor = Janitor(self.store.abandoned_txns, self.router, self.oracle, resolver, self.cleaner, self.txn_counters, self.tasks)
         self.transactions = TransactionFactory(
@@ -560,10 +559,7 @@ class NodeParts:
         advertised = config.advertise or address
         if advertised.port == 0:
             advertised = Address(advertised.host, address.port)
-        own, started_ms = self.identity, self.directory.next_start_ms(self.identity.node_id, self._clock.wall_ms())
-        return NodeEntry(
-            own.node_id, own.store_id, advertised.host, advertised.port, started_ms, config.locality, formats.CLUSTER, started_ms
-        )
+        return self.directory.next_start(self.identity.node_id, self.identity.store_id, advertised, config.locality, self._clock.wall_ms())
 
     def hear_announcement(self, commit: Announcement) -> None:
         """Let listeners expect the notifications of a commit.  Reading up to its timestamp then needs no oracle."""

@@ -80,8 +80,6 @@ class StoreContext:
         self.deadlines, self.commit_latency = Deadlines(), CommitLatency()
         self.waits = WaitGraph()
         """Requests that wait for other transactions."""
-        self.is_orphaned: Callable[[AttemptId], bool] = lambda _: False
-        """Tells whether the gateway of an attempt has restarted, so that nobody waits for its heartbeats; set by the node."""
         self.log_waits = LogWaits()
         """Requests that wait until a log index is applied here."""
         self.disk_health = DiskHealth(clock, engine)

@@ -310,10 +310,6 @@ class Store(ReplicaViews, LoopEvents):
         """Set the resolver of other transactions' intents.  Until then, requests that meet such intents fail."""
         self._context.txn_pusher = pusher
 
-    def use_orphan_test(self, is_orphaned: Callable[[AttemptId], bool]) -> None:
-        """Set the function that tells whether the gateway of an attempt has restarted."""
-        self._context.is_orphaned = is_orphaned
-
     @property
     def waits(self) -> WaitGraph:
         """The waits at this node."""

@@ -82,10 +82,11 @@ class Directory:
         entry = self._nodes.get(node_id)
         return None if entry is None else entry.address
 
-    def next_start_ms(self, node_id: NodeId, now_ms: int) -> int:
-        """Return the time of a node's new start: after its last one, also if its clock went back."""
+    def next_start(self, node_id: NodeId, store_id: StoreId, at: Address, locality: tuple[tuple[str, str], ...], now_ms: int) -> NodeEntry:
+        """Return the entry for a node's new start.  Its time lies after that of the last one, also if the clock went back."""
         known = self._nodes.get(node_id)
-        return now_ms if known is None else max(now_ms, known.started_ms + 1)
+        started_ms = now_ms if known is None else max(now_ms, known.started_ms + 1)
+        return NodeEntry(node_id, store_id, at.host, at.port, started_ms, locality, formats.CLUSTER, attempts_start_ms=started_ms)
 
     def is_orphaned(self, attempt: AttemptId) -> bool:
         """Say whether the node that began an attempt has restarted since."""

@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from dsdb.kv.ids import AttemptId
 from dsdb.storage.timestamp import Timestamp
 
 Party: TypeAlias = bytes
@@ -81,6 +82,8 @@ class WaitGraph:
         """Called when a wait begins; set by the detector."""
         self.has_older_nodes: Callable[[], bool] = lambda: False
         """Tells whether some nodes report no waits, so that transactions must wound each other instead; set by the detector."""
+        self.is_orphaned: Callable[[AttemptId], bool] = lambda _: False
+        """Tells whether the gateway of an attempt has restarted, so that nobody waits for it; set by the node."""
 
     def __len__(self) -> int:
         return len(self._waits)

@@ -71,7 +71,7 @@ class Leaseholder:
             silence_max_s=config.lock_silence_s,
             locks_max=config.locks_max,
             packed_bytes_max=config.packed_lock_bytes_max,
-            is_orphaned=lambda attempt: context.is_orphaned(attempt),
+            is_orphaned=lambda attempt: context.waits.is_orphaned(attempt),
         )
 
     @cached_property

@@ -357,7 +357,7 @@ def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[Aw
             return Awaited.GATEWAY
         txn_state.push(meta.attempt, meta.first_ts, request.ts)
         return RecordReply(TxnStatus.PUSHED)
-    is_silent = txn_state.is_silent(meta.attempt, now, context.config.lock_silence_s) or context.is_orphaned(meta.attempt)
+    is_silent = txn_state.is_silent(meta.attempt, now, context.config.lock_silence_s) or context.waits.is_orphaned(meta.attempt)
     if is_silent or (request.pusher.wounds and request.pusher.rank < meta.rank):
         return EndTxnCommand(replica.descriptor.generation, replica.lease_term, meta, None, None, ())
     return Awaited.GATEWAY if Awaited.GATEWAY in patience else RecordReply(TxnStatus.PENDING)
