@@ -169,3 +169,12 @@ def test_children_move_to_a_key_whose_own_children_the_same_merge_deletes(db: Co
     actions = "WHEN MATCHED AND id > 1 THEN UPDATE SET id = id - 1 WHEN MATCHED THEN DELETE"
     db.execute(f"MERGE INTO t USING generate_series(1, {last}) g ON id = g {actions}")
     assert one(db, "SELECT * FROM c") == (2, 1)
+
+
+def test_a_block_is_not_taken_for_an_aborted_one_with_the_same_bytes(db: Connection) -> None:
+    totals = []
+    for change in ("numeric(9, 0) USING a * 100", "numeric(9, 2)", "bigint USING a * 100", "int USING a * 100"):
+        db.execute(f"BEGIN; ALTER TABLE t DROP CONSTRAINT t_a_check; ALTER TABLE t ALTER a TYPE {change}")
+        totals.append((one(db, "SELECT sum(a) FROM t")[0], one(db, "SELECT a FROM t WHERE id = 31")[0]))
+        db.execute("ROLLBACK")
+    assert totals == [(6000, 100), (60, 1), (6000, 100), (6000, 100)]

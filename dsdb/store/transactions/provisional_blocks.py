@@ -16,6 +16,7 @@ Invariants:
 Sans-I/O.
 """
 
+import zlib
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from operator import attrgetter
@@ -98,7 +99,9 @@ class ProvisionalBlock(msgspec.Struct, frozen=True):
 
     def entry(self) -> BlockEntry:
         """Decode its entry, without timestamps, and with its name as last key.  Raises CorruptionError."""
-        return msgspec.structs.replace(decode_entry(self.last_key, self.stored_entry), last_key=self.name)
+        # Without timestamps, the chunks may equal those of an aborted block with other types.  Caches must not confuse the two.
+        rows_crc = zlib.crc32(self.stored_entry)
+        return msgspec.structs.replace(decode_entry(self.last_key, self.stored_entry), last_key=self.name, rows_crc=rows_crc)
 
     def intent(self) -> Intent:
         """Return the intent that other requests meet at its first key."""
