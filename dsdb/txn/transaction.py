@@ -28,6 +28,7 @@ from dsdb.kv.requests import NODE_COMMIT_BYTES_MAX, NODE_COMMIT_ITEMS_MAX
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import (
+    CommitDisturbedError,
     DeadlineExceededError,
     LockStrength,
     PortError,
@@ -66,6 +67,8 @@ class KvTransaction(TxnReads, eq=False):
     """One attempt of one transaction; implements `dsdb.sql.ports.transactions.Transaction`."""
 
     _is_committing: bool = False
+    _is_disturbed: bool = False
+    """Whether a split or a new lease has ended its last commit."""
     _blocked: int = 0
     """Commits that have met a lock."""
 
@@ -236,6 +239,11 @@ class KvTransaction(TxnReads, eq=False):
             if deadline is not None and ts >= deadline and self._past is None:
                 raise deadline_exceeded()
             return ts
+        if self._is_disturbed:
+            # Another attempt takes over the reads and writes, above the low water of the new lease.
+            self._is_disturbed = self._is_committing = False
+            self._take_new_attempt()
+            await self._before_commit(self._raise_commit_ts())
         if len(self._buffer.by_key) >= MANY_WRITES:
             await self.wait_for_large()
         while self._flushed is None:
@@ -248,6 +256,9 @@ class KvTransaction(TxnReads, eq=False):
                 self._note_blocked(error)
                 if not may_wait:
                     raise
+            except CommitDisturbedError:
+                self._is_disturbed = True
+                raise
             await self._before_commit(self.lock_writes())
         self._is_committing = True
         # The last flush may wait for other transactions, so it must not delay a cancellation as the commit does.

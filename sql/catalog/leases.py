@@ -47,6 +47,7 @@ from dsdb.sql.catalog.node_lease import (
 from dsdb.sql.catalog.released.catalog_format import needed_format
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import (
+    CommitDisturbedError,
     Isolation,
     PortError,
     RowLockedError,
@@ -577,9 +578,15 @@ def _still_used(table: TableDescriptor) -> SerializationError:
 async def _commit_in_time(txn: Transaction, deadline: Timestamp) -> None:
     """Commit a draft, for which all other changes wait.  Raises TransactionRetryError if a row stays locked for ROW_WAIT_S."""
     while True:
-        with suppress(WriteBlockedError):
+        try:
             await txn.commit(deadline=deadline, may_wait=False)
             return
+        except (WriteBlockedError, CommitDisturbedError) as error:
+            # Other transactions are replayed after a split or a new lease, but schema changes cannot be.
+            if isinstance(error, CommitDisturbedError):
+                if txn.has_flushed:
+                    raise
+                continue
         try:
             await txn.lock_writes(ROW_WAIT_S)
         except RowLockedError as error:

@@ -369,7 +369,7 @@ class Transaction(Protocol):
 
         If a write meets the lock of another transaction, the commit waits for it; without `may_wait` it raises WriteBlockedError.
         Raises KeyExistsError, TransactionRetryError, DeadlineExceededError: nothing was written.  AmbiguousCommitError: the outcome is
-        unknown.
+        unknown.  After CommitDisturbedError, a transaction that has not flushed may commit again.
         """
 
 

@@ -1,6 +1,7 @@
 """Commits whose answers are lost or late, or that recovery decides: the outcome that the client gets is true."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 
 import pytest
 import trio
@@ -61,6 +62,9 @@ def test_gone_is_unknown_only_if_it_may_have_been_staged(was_staged: bool) -> No
         with pytest.raises(AmbiguousCommitError if was_staged else CommitDisturbedError, match="the lease of a range moved"):
             await txn.commit()
         assert world.gateway.counters.unknown_outcomes == was_staged
+        if not was_staged:
+            await txn.commit()
+            assert await world.read(A, D) == [b"1", b"1"]
 
     run(test)
 
@@ -139,6 +143,34 @@ def test_a_split_after_a_copy_was_lost_has_the_attempt_refused_first(has_arrived
             assert world.link.count()["RefuseRequest"] == 1
         assert await world.read(B, C) == ([b"1", b"1"] if has_arrived else [None, None])
         assert world.gateway.counters.became_many == 0
+
+    run(test)
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_a_second_commit_after_a_new_lease_checks_the_reads(is_changed: bool) -> None:
+    async def test(world: World) -> None:
+        await world.write(a=b"0")
+        txn = world.begin()
+        await txn.get([A])
+        txn.put(A, b"1")
+        txn.put(D, b"1")
+
+        async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
+            if isinstance(request, StageRequest):
+                world.link.intercept = None
+                for one in world.cluster.ranges.values():
+                    one.move_lease()
+            return await serve(request)
+
+        world.link.intercept = intercept
+        with pytest.raises(CommitDisturbedError):
+            await txn.commit()
+        if is_changed:
+            await world.write(a=b"2")
+        with pytest.raises(TransactionRetryError, match="changed") if is_changed else nullcontext():
+            await txn.commit()
+        assert await world.read(A, D) == ([b"2", None] if is_changed else [b"1", b"1"])
 
     run(test)
 
