@@ -228,6 +228,21 @@ class _InThisThread:
         return (self._here if threading.get_ident() == self._thread else self._elsewhere)(*arguments)
 
 
+class _OrderedSet(dict[object, None]):
+    """A set that keeps the order in which its items were added."""
+
+    add, remove = dict.setdefault, dict.__delitem__
+
+
+_link_status = trio_run.CancelStatus.__attrs_post_init__
+
+
+def _link_in_order(status: Any) -> None:
+    """Let a scope cancel its tasks in a fixed order.  trio's sets order them by their addresses, and a cancelled call sends a message."""
+    status._children, status._tasks = _OrderedSet(), _OrderedSet()
+    _link_status(status)
+
+
 def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object, heap: EventHeap | None = None, seed: int = 1) -> T:
     """Run a program in simulated time.  Raises its error, or the error of a scheduled call."""
     heap = heap or EventHeap()
@@ -243,10 +258,12 @@ def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object,
     trio_run._r = _InThisThread(random.Random(seed), before[1])
     trio_threads.start_thread_soon = _InThisThread(_run_without_a_thread, before[2])
     trio_run._ALLOW_DETERMINISTIC_SCHEDULING = True
+    trio_run.CancelStatus.__attrs_post_init__ = _link_in_order
     try:
         result = trio.run(program, clock=clock)
     finally:
         trio_run.TheIOManager, trio_run._r, trio_threads.start_thread_soon, trio_run._ALLOW_DETERMINISTIC_SCHEDULING = before
+        trio_run.CancelStatus.__attrs_post_init__ = _link_status
     if heap.failure is not None:
         raise heap.failure
     return result  # type: ignore[return-value]

@@ -6,6 +6,9 @@ import sys
 from pathlib import Path
 
 import pytest
+import trio
+
+from tests.sim.simulated_time import run_in_simulated_time
 
 ROOT = Path(__file__).parent.parent.parent
 SCRIPT = """
@@ -36,3 +39,20 @@ def test_same_seed_same_trace_whatever_the_hash_seed() -> None:
         for hash_seed in ("0", "77")
     }
     assert len(traces) == 1, traces
+
+
+def test_a_scope_cancels_its_tasks_in_a_fixed_order() -> None:
+    aborted: list[int] = []
+
+    async def wait(number: int) -> None:
+        await trio.lowlevel.wait_task_rescheduled(lambda _: aborted.append(number) or trio.lowlevel.Abort.SUCCEEDED)
+
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            for number in range(50):
+                nursery.start_soon(wait, number)
+            await trio.sleep(1)
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(main)
+    assert aborted == list(range(50))
