@@ -5,7 +5,10 @@ from collections import Counter
 from collections.abc import Iterator
 
 import pytest
+import trio
 
+from tests.sim.node_clients import STATEMENT_S
+from tests.sim.node_faults import Faults
 from tests.sim.node_sim import simulate
 
 FAULTS = ("crash", "resets", "transfer", "split", "storm")
@@ -78,6 +81,16 @@ def test_the_lock_of_a_dead_gateway_expires_while_its_lease_moves() -> None:
 @pytest.mark.long
 def test_nobody_waits_for_a_gateway_that_has_restarted() -> None:
     simulate(1230007, 20)
+
+
+@pytest.mark.long
+def test_refused_merges_do_not_keep_the_rows_of_a_dead_gateway(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def stay_down(faults: Faults, *_: object) -> None:
+        faults._simulation.merges.is_on = True
+        await trio.sleep(STATEMENT_S + 2)
+
+    monkeypatch.setattr(Faults, "_last", stay_down)
+    simulate(6, 3, ("gateway", "gateway", "merges"), clients=("count",))
 
 
 @pytest.mark.long

@@ -156,13 +156,16 @@ def test_verdicts_grow_and_are_forgotten_under_the_low_water() -> None:
     assert forgotten == attempts[: len(forgotten)]
     assert 0 < len(forgotten) < 6
     assert txn_state.low == 100 + len(forgotten) - 1
-    txn_state.begin_lease(Timestamp(1), (), 0)
+    txn_state.begin_lease(Timestamp(1), 1, (), 0)
     assert txn_state.low == 100 + len(forgotten) - 1
-    txn_state.begin_lease(Timestamp(300), (), 0)
+    txn_state.begin_lease(Timestamp(300), 1, (), 0)
     assert [txn_state.low, txn_state.pushed(ONE), txn_state.outcome(attempts[5])] == [300, 0, None]
 
 
-def test_the_silence_of_a_record_counts_from_the_start_of_the_lease() -> None:
+def test_the_silence_of_a_record_counts_from_the_first_lease_of_a_term() -> None:
     txn_state = VolatileTxnState(tombstones_max=4)
-    txn_state.begin_lease(Timestamp(1), [ONE], 100)
+    txn_state.begin_lease(Timestamp(1), 1, [ONE], 100)
+    txn_state.begin_lease(Timestamp(2), 1, [ONE], 103)
     assert [txn_state.is_silent(ONE, now, 5) for now in (104, 105)] == [False, True]
+    txn_state.begin_lease(Timestamp(3), 2, [ONE], 200)
+    assert [txn_state.is_silent(ONE, now, 5) for now in (204, 205)] == [False, True]

@@ -329,7 +329,7 @@ class Replica(Leaseholder):
         if self.range_id != SYSTEM_RANGE:
             # `low` was issued after the lease began, so it lies above every timestamp that earlier leaseholders closed.
             self.closed_here = max(self.closed_here, low)
-        self.txn_state.begin_lease(low, self.machine.records, self.context.clock.now())
+        self.txn_state.begin_lease(low, term, self.machine.records, self.context.clock.now())
         self.low_water_term = term
         waiters, self._low_waiters = self._low_waiters, ()
         for waiter in waiters:

@@ -38,17 +38,23 @@ class VolatileTxnState:
         """Attempt → first_ts, outcome."""
         self._heard_at: dict[AttemptId, float] = {}
         """Time of the last heartbeat, for attempts with PENDING or large records."""
+        self._term = 0
+        """The Raft term in which these were heard."""
         self._committing: dict[AttemptId, float] = {}
         """Time at which a commit of an attempt with a PENDING record was first bumped by a push."""
         self._listeners: dict[AttemptId, list[Callable[[], None]]] = {}
         self.listening = 0
         """Number of registered callbacks."""
 
-    def begin_lease(self, low: Timestamp, recorded: Iterable[AttemptId], now: float) -> None:
-        """Start a lease whose low water is `low`.  The silence of the attempts that have records counts from now."""
+    def begin_lease(self, low: Timestamp, term: int, recorded: Iterable[AttemptId], now: float) -> None:
+        """Start a lease whose low water is `low`.  The silence of the attempts that have records counts from now.
+
+        Each try of a merge starts the lease anew in the same term.  No heartbeat went elsewhere then, so their silence goes on.
+        """
+        known = self._heard_at if term == self._term else {}
+        self._term, self._heard_at = term, {attempt: known.get(attempt, now) for attempt in recorded}
         self._pushes.clear()
         self._tombstones.clear()
-        self._heard_at = dict.fromkeys(recorded, now)
         self._committing.clear()
         self.low = max(self.low, low)
         self.push_low = max(self.push_low, low)
