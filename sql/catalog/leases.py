@@ -474,7 +474,7 @@ class CatalogLeases(NodeLease):
                         await self._switched.wait()
                 finally:
                     self.fence_waits -= 1
-            if fence is not None and await self._fresh_timestamp() > fence.until:
+            if fence is not None and await retried(self._fresh_timestamp) > fence.until:
                 await self.lift_fences(fence.owner)
             await self.renew()
 
