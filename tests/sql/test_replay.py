@@ -228,6 +228,28 @@ def test_replays_are_limited_and_follow_no_unknown_outcome(error: Exception, sql
     scenario(test)()
 
 
+def test_slow_replays_end_before_their_number_is_reached(monkeypatch) -> None:
+    async def test(one: Client, two: Client) -> None:
+        def refuse(txn: LocalTransaction) -> None:
+            sent.append(txn)
+            raise TransactionRetryError("a conflict")
+
+        sent: list[LocalTransaction] = []
+        monkeypatch.setattr(replay, "REPLAY_SECONDS_MAX", 0.5)
+        await one.run(f"BEGIN; {WRITE}; SELECT n FROM t")
+        one.database.store.before_commit = refuse
+        repeat = replay.Replayer._repeat
+
+        async def slowly(*arguments):
+            await trio.sleep(0.5)
+            return await repeat(*arguments)
+
+        monkeypatch.setattr(replay.Replayer, "_repeat", slowly)
+        assert ((await one.fail("COMMIT")).sqlstate, len(sent)) == ("40001", 2)
+
+    scenario(test)()
+
+
 def test_a_commit_that_is_cancelled_in_its_replay_ends_the_transaction() -> None:
     async def test(one: Client, two: Client) -> None:
         await one.run(f"BEGIN; SET a.b = 1; {READ}; SAVEPOINT a; {WRITE}")

@@ -32,6 +32,7 @@ def test_script_with_replays(path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 
     monkeypatch.setattr(SessionTransactions, "_run_within", replay_first)
     monkeypatch.setattr(replay, "REPLAYS_MAX", 1_000)
+    monkeypatch.setattr(replay, "REPLAY_SECONDS_MAX", 1_000)
     monkeypatch.setattr(replay, "PAUSE_SECONDS", 0)
     text = path.read_text()
     assert trio.run(replayed, text) == text

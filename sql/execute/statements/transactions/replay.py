@@ -63,6 +63,8 @@ from dsdb.storage.errors import CorruptionError
 
 REPLAYS_MAX = 32
 """Replays of one transaction; then the client gets 40001."""
+REPLAY_SECONDS_MAX = 20.0
+"""Time of a transaction's replays and their failed commits, after which no further one begins."""
 RETRY_SECONDS_MAX = 8.0
 """Time lost to blocking transactions that could not be aborted, after which nothing is repeated.  Waits for locks do not count."""
 PAUSE_SECONDS = 0.005
@@ -138,6 +140,8 @@ class Replayer:
         if not journal.is_open or session.inputs.is_spent or is_needed:
             counters.impossible += 1
             return False
+        if is_commit and journal.replays:
+            journal.replayed_s += self._services.clock() - began
         old, is_done, has_newer_locks = copy(transaction), False, session.locks.is_newer_than_reads
         try:
             while not is_done and await self._begin_attempt(transaction, conflict, began):
@@ -147,6 +151,8 @@ class Replayer:
                 except CONFLICTS as error:
                     conflict = error
                     continue
+                finally:
+                    journal.replayed_s += self._services.clock() - began
                 break
         finally:
             if not is_done and transaction.txn is not old.txn:
@@ -165,7 +171,7 @@ class Replayer:
         if not isinstance(conflict, CONFLICTS) or _is_for_client(conflict, transaction):
             return False
         journal.spent_s += services.clock() - began if isinstance(conflict, TransactionLateError) else 0.0
-        if journal.replays >= REPLAYS_MAX or journal.spent_s >= RETRY_SECONDS_MAX:
+        if journal.replays >= REPLAYS_MAX or journal.replayed_s >= REPLAY_SECONDS_MAX or journal.spent_s >= RETRY_SECONDS_MAX:
             return False
         transaction.txn = services.begin(start_ts=old.start_ts, spent_s=journal.spent_s)
         transaction.txn.isolation = old.isolation
