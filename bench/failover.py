@@ -143,8 +143,8 @@ def run_round(cluster: ProcessCluster, directory: Path, number: int, clients: in
         connection.execute(f"ALTER NODE {dead} SET STATE decommissioning")
     fresh = NodeProcess(directory / f"fresh{number}", join=[node.address for node in cluster.nodes])
     cluster.nodes.append(fresh)
+    # It may get no replica before the next kill: after so many new nodes, the ranges would depend on them.
     fresh.start()
-    wait_replicas(cluster, on_all=True)
     return found
 
 
