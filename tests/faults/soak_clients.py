@@ -108,8 +108,10 @@ class Clients:
 
     def _repeat(self, step: Callable[[Connection], None], conninfo: Callable[[], str], pause_s: float) -> None:
         while not self._stop.wait(min(pause_s, 5)):
+            version = ""
             try:
                 with psycopg.connect(conninfo(), autocommit=True, prepare_threshold=None) as connection:
+                    [(version,)] = connection.execute("SELECT version()")
                     connection.execute(POSTGRES_MODE)
                     while not self._stop.is_set():
                         step(connection)
@@ -118,8 +120,10 @@ class Clients:
             except Exception as error:  # the root of a thread: the run reports it
                 if isinstance(error, psycopg.OperationalError) and (error.sqlstate or "08").startswith(EXPECTED):
                     self.errors[error.sqlstate or "connection"] += 1
+                elif isinstance(error, psycopg.errors.UniqueViolation) and "dsdb 0.3" in version:
+                    self.errors["23505 at dsdb 0.3"] += 1  # that release does not check for lost row locks first
                 else:
-                    self.faults[f"{step.__name__}: {error!r}"] += 1
+                    self.faults[f"{step.__name__} at {version}: {error!r}"] += 1
 
     def tpcc(self, connection: Connection) -> None:
         """Run a transaction of TPC-C."""
