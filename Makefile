@@ -73,7 +73,7 @@ packages: $(VENV)/.installed-uv
 sqlalchemy-suite: $(STAMP)
 	$(BIN)/python -m tests.sqlalchemy.suite $(TESTS)
 
-# make figures: measure all figures of docs/benchmarks.md and the README; about 45 minutes on a quiet machine, and it resumes
+# make figures: measure all figures of docs/benchmarks.md and the README; about 35 minutes on a quiet machine, and it resumes
 figures: $(VENV)/.installed-bench
 	$(BIN)/python -m bench.figures
 
