@@ -13,6 +13,8 @@ from typing import Any
 import pytest
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+LOADING = "loading…"
+"""What a card of the console shows until its query has ended.  The cards of a page load in any order."""
 needs_browser = pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium: install it with `apt-get install chromium`")
 
 
@@ -105,10 +107,10 @@ class Browser:
         return str(self.run(f"[...document.querySelectorAll({json.dumps(selector)})].map((found) => found.innerText).join('\\n')"))
 
     def wait_for(self, text: str, selector: str = "body", *, timeout_s: float = 20) -> str:
-        """Wait until a part of the page has a text, and return the part's text."""
+        """Wait until a part of the page has a text and all its cards have loaded, and return the part's text."""
         deadline = time.monotonic() + timeout_s
-        while text not in (found := self.text(selector)):
-            assert time.monotonic() < deadline, f"{text!r} does not appear in:\n{found}"
+        while text not in (found := self.text(selector)) or LOADING in found:
+            assert time.monotonic() < deadline, f"{text!r} does not appear, or a card is still loading, in:\n{found}"
             time.sleep(0.05)
             self.run("document.dispatchEvent(new Event('visibilitychange'))")  # pages refresh themselves when they are seen again
         return found

@@ -85,8 +85,8 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
     browser.open(f"{url}#ranges")
     browser.wait_for("defaultdb.sales", "#main")
     browser.wait_for("/table/sales/2/P", "#main")
-    browser.point_at(".band canvas")
-    browser.wait_for("replicas on", ".chosen")
+    # The banner may move the map away from the pointer.
+    wait_until(lambda: browser.point_at(".band canvas") or "replicas on" in browser.text(".chosen"), timeout_s=20)
     browser.open(f"{url}#tables/public/sales")
     browser.wait_for("CREATE INDEX sales_city ON sales (city)", "#main")
     browser.open(f"{url}#jobs")
