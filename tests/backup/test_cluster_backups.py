@@ -179,6 +179,14 @@ def test_single_databases_and_tables_are_taken_from_it(source: Connection, tmp_p
     ):
         with pytest.raises(dsdb.DatabaseError, match=message):
             source.execute(text)
+    for text, hint in (
+        (f"BACKUP CLUSTER INTO {place}", "write INCREMENTAL to add to it"),
+        (f"BACKUP INTO '{tmp_path}/none' INCREMENTAL", "INCREMENTAL adds to a full backup"),
+        (f"RESTORE CLUSTER FROM '{tmp_path}/one'", "SHOW BACKUPS IN"),
+    ):
+        with pytest.raises(dsdb.DatabaseError) as refused:
+            source.execute(text)
+        assert hint in refused.value.hint
 
 
 @pytest.mark.long

@@ -78,6 +78,7 @@ def test_a_node_that_does_not_answer_is_not_called_drained(recommissioned: Nodes
     try:
         wait_until(lambda: silence_s(recommissioned, victim.node_id) > 0, timeout_s=20)
         assert f"node {victim.node_id} does not answer" in said(recommissioned, "node", "drain", str(victim.node_id))
+        assert "is active, but does not answer" in said(recommissioned, "node", "recommission", str(victim.node_id))
     finally:
         victim.start()
         said(recommissioned, "node", "recommission", str(victim.node_id))

@@ -64,8 +64,9 @@ def test_a_failed_start_creates_no_cluster(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = Address(*taken.getsockname())
         for config in (NodeConfig(store=store, listen=address), NodeConfig(store=store, listen=HERE, http=address)):
-            with pytest.raises(StartError, match=f"cannot listen at {address}: Address already in use"):
+            with pytest.raises(StartError, match=f"cannot listen at {address}: Address already in use") as refused:
                 _start(config)
+            assert ("--http" in str(refused.value)) == (config.http == address)
     with pytest.raises(StartError, match="no node to join answered"):
         _start(NodeConfig(store=store, listen=HERE, join=(address,), join_timeout_s=0.1))
     assert not store.exists()
