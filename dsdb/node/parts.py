@@ -462,6 +462,7 @@ class NodeParts:
         self.sessions = SessionServer(
             self.executor, node_id=self.identity.node_id, server_version=version, limits=limits, roles=roles, audit=self.audit
         )
+        self.sessions.number_sessions_from(0 if self._former_address is None else self._own.started_ms)
         self.sessions.log_ins.owner_token = self._config.owner_token
         self.sessions.check_quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum).check
         self.sessions.counters = self.statistics.source.counters = self.activity.counters

@@ -52,6 +52,8 @@ _LOG = logging.getLogger(__name__)
 
 LATENCIES_MAX = 1_024
 """Latencies that are kept for their reader."""
+SESSION_ID_MS = 10
+"""The first session id after a restart rises by one in this time, so it stays ahead of up to 100 new sessions a second."""
 
 
 class SessionServer:
@@ -168,6 +170,13 @@ class SessionServer:
             session.times.move_to(counts, trio.current_time())
             if has_ended:
                 session.times.count_end(counts, session.ending)
+
+    def number_sessions_from(self, restarted_ms: int) -> None:
+        """Choose the first session id by the time of a restart; 0 stands for the first start.
+
+        The locks of the node's earlier sessions stay for some seconds.  New sessions with the same process ids would seem to hold them.
+        """
+        self._next_session_id = restarted_ms // SESSION_ID_MS % PIDS_OF_NODE
 
     def cancel(self, session_id: int, *, is_ended: bool, secret: int | None = None) -> bool:
         """Cancel a session's statement, or end the session.  Return whether the session exists.

@@ -56,3 +56,21 @@ def test_settings_and_cancel_requests_pass_between_nodes() -> None:
         assert await sleeping(secret) == await sleeping(None) == ["E 57014"]
 
     simulate(body)
+
+
+def test_a_restarted_node_does_not_reuse_the_process_id_of_a_lock_holder() -> None:
+    async def body(hosts: Hosts) -> None:
+        host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        network = hosts.network.host("client")
+        holder = Client(await network.connect(host.address))
+        held_by, _ = await holder.open(user="root")
+        await holder.ask(query("SELECT pg_advisory_lock(1)"))
+        await trio.sleep(1)
+        hosts.kill(host)
+        await trio.sleep(1)
+        await hosts.start(host)
+        newcomer = Client(await network.connect(host.address))
+        pid, _ = await newcomer.open(user="root")
+        assert await values(newcomer, "SELECT pid FROM pg_locks WHERE locktype = 'advisory'") == [str(held_by)] != [str(pid)]
+
+    simulate(body)

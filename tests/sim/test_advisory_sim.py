@@ -23,6 +23,12 @@ def test_locks_exclude_under_faults(caplog: pytest.LogCaptureFixture) -> None:
 
 
 @pytest.mark.long
+def test_the_locks_from_before_a_restart_cause_no_deadlock(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.CRITICAL)
+    simulate(1241076)
+
+
+@pytest.mark.long
 def test_migrations_lose_nothing_under_faults(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL)
     events: Counter[str] = Counter()
