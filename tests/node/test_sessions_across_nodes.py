@@ -6,7 +6,7 @@ import trio
 
 from dsdb.env import Address
 from dsdb.sql.ports.cluster import process_id
-from tests.node.hosts import Host, Hosts, simulate
+from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.session.postgres_client import Client, query
 
 
@@ -72,5 +72,28 @@ def test_a_restarted_node_does_not_reuse_the_process_id_of_a_lock_holder() -> No
         newcomer = Client(await network.connect(host.address))
         pid, _ = await newcomer.open(user="root")
         assert await values(newcomer, "SELECT pid FROM pg_locks WHERE locktype = 'advisory'") == [str(held_by)] != [str(pid)]
+
+    simulate(body)
+
+
+def test_sessions_do_not_take_turns_to_wait_for_a_lost_quorum() -> None:
+    async def body(hosts: Hosts) -> None:
+        first = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        others = [await hosts.start(Host(name, Address(f"10.0.0.{at}", 7432)), first) for at, name in enumerate("bc", 2)]
+        await until(lambda: has_replicas(first, {1, 2, 3}))
+        clients = [Client(await hosts.network.host("client").connect(first.address)) for _ in range(5)]
+        for number, client in enumerate(clients):
+            await client.open(user="root")
+            await client.ask(query(f"SELECT pg_try_advisory_lock({number}); SELECT pg_advisory_unlock_all()"))
+        for other in others:
+            hosts.kill(other)
+
+        async def try_lock(client: Client, number: int) -> None:
+            assert await values(client, f"SELECT pg_try_advisory_lock({number})") == ["E 57P03"]
+
+        with trio.fail_after(15):
+            async with trio.open_nursery() as nursery:
+                for number, client in enumerate(clients):
+                    nursery.start_soon(try_lock, client, number)
 
     simulate(body)

@@ -79,6 +79,11 @@ def test_the_lock_of_a_dead_gateway_expires_while_its_lease_moves() -> None:
 
 
 @pytest.mark.long
+def test_nextval_does_not_queue_behind_transactions_without_a_quorum() -> None:
+    simulate(1243004, 20, hosts=6)
+
+
+@pytest.mark.long
 def test_nobody_waits_for_a_gateway_that_has_restarted() -> None:
     simulate(1230007, 20)
 

@@ -34,6 +34,8 @@ BUSY_S = 0.25
 """If a reservation is used up within this time, the next one is twice as large."""
 RESERVATIONS_MAX = 50_000
 """Sequences with reserved values.  Beyond that the oldest reservation is forgotten, which leaves a gap."""
+LEASE_POLL_S = 0.5
+"""Time between two checks of the lease by a request that waits for another one's transaction."""
 NO_LEASE = "the system range has no leaseholder"
 
 
@@ -114,7 +116,7 @@ class SequenceIssuer:
             raise NotIssuerError(NO_LEASE)
         if isinstance(request, PeekRequest):
             return self._position(request.counting, request.mark)
-        async with self._alone(request.counting.sequence_id):
+        async with self._alone(request.counting.sequence_id, needs_lease=not is_shared):
             # The transaction that this request has waited for may have reserved enough.
             if isinstance(request, TakeRequest) and not is_shared and (position := self.take_nowait(request.counting, request.count)):
                 return position
@@ -154,10 +156,16 @@ class SequenceIssuer:
         return held.position if held is not None and held.reservation_id == mark.reservation else mark.position
 
     @asynccontextmanager
-    async def _alone(self, sequence_id: int) -> AsyncIterator[None]:
-        """Wait until no other transaction of this node writes a sequence's mark, and keep others from it."""
+    async def _alone(self, sequence_id: int, *, needs_lease: bool = False) -> AsyncIterator[None]:
+        """Wait until no other transaction of this node writes a sequence's mark, and keep others from it.
+
+        needs_lease: raise NotIssuerError when the lease is lost.  Without a quorum, each transaction in turn would run to its time limit.
+        """
         while (ended := self._writing.get(sequence_id)) is not None:
-            await ended.wait()
+            with trio.move_on_after(LEASE_POLL_S):
+                await ended.wait()
+            if needs_lease and self._lease_term() is None:
+                raise NotIssuerError(NO_LEASE)
         self._writing[sequence_id] = trio.Event()
         try:
             yield
