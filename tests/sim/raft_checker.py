@@ -25,16 +25,22 @@ class Checker:
         self._leaders: dict[int, tuple[ReplicaId, int]] = {}  # term → (replica, its incarnation)
         self._entries: dict[tuple[int, int], tuple[Entry, int]] = {}  # (index, term) → (entry, term of the one before)
         self.committed: list[tuple[int, int, bytes]] = []  # (index, term, data), from `born_at` + 1 on
+        self._commits: dict[int, int] = {}  # term → the highest index that its leader has committed
         self._born_at = born_at  # index of the state before the first entry
         self.acknowledged_index = 0  # of the highest proposal that a client was told to be committed
 
     def on_leader(self, node: RaftNode, incarnation: int, disk: Disk) -> None:
-        """Election safety: each term has one leader, whose vote is durable.  Leader completeness: it has all committed entries."""
+        """Election safety: each term has one leader, whose vote is durable.  Leader completeness: it has what earlier terms committed.
+
+        A delayed vote may elect a leader after a later term has committed more.
+        """
         require(disk.durable.hard.term == node.term, "a leader's own vote is durable", node.replica, node.term, disk.durable.hard)
         who = (node.replica, incarnation)
         require(self._leaders.setdefault(node.term, who) == who, "one leader a term", node.term, who, self._leaders[node.term])
-        if self.committed:
-            index, term, _ = self.committed[-1]
+        wanted = [(index, term) for term, index in self._commits.items() if term < node.term and index >= node.log.base_index]
+        if self.committed and node.term == max(self._leaders):
+            wanted.append(self.committed[-1][:2])
+        for index, term in wanted:
             require(node.log.matches(index, term), "a leader has every committed entry", node.replica, node.term, index, term)
 
     def on_write(self, disk: Disk, entries: tuple[Entry, ...]) -> None:
@@ -48,6 +54,7 @@ class Checker:
         """Durability: a newly committed entry is on the disks of a quorum, and is of the leader's own term."""
         index, term = node.commit, node.log.term(node.commit)
         require(term == node.term, "a leader commits by entries of its own term", node.replica, node.term, index, term)
+        self._commits[term] = index
 
         def has(replica: ReplicaId) -> bool:
             image = disks[replica].durable

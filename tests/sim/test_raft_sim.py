@@ -55,6 +55,10 @@ def test_properties_hold_under_faults_and_rare_events_happen() -> None:
     assert not too_few, too_few
 
 
+def test_a_delayed_vote_may_elect_the_leader_of_an_old_term() -> None:
+    simulate(1244654, 20)
+
+
 # --- planted faults -----------------------------------------------------------------------------------------------------------------------
 
 
