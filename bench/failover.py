@@ -143,7 +143,7 @@ def run_round(cluster: ProcessCluster, directory: Path, number: int, clients: in
         connection.execute(f"ALTER NODE {dead} SET STATE decommissioning")
     fresh = NodeProcess(directory / f"fresh{number}", join=[node.address for node in cluster.nodes])
     cluster.nodes.append(fresh)
-    # It may get no replica before the next kill: after so many new nodes, the ranges would depend on them.
+    # Do not wait for replicas on this node: the coordinator delays those that would make a range's quorum depend on new nodes.
     fresh.start()
     return found
 
