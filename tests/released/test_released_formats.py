@@ -102,6 +102,8 @@ def test_a_change_needs_the_oldest_format_that_has_its_fields(monkeypatch: pytes
     monkeypatch.setitem(catalog_format.RELEASED_FIELDS[2], "Grant", 1)
     assert needed(with_grant) == 3
     monkeypatch.setitem(catalog_format.RELEASED_FIELDS[3], "Grant", 1)
+    assert needed(with_grant) == 4
+    monkeypatch.setitem(catalog_format.RELEASED_FIELDS[4], "Grant", 1)
     assert needed(with_grant) == formats.CLUSTER
 
 

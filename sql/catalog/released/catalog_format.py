@@ -7,6 +7,7 @@ layouts.  The first change that needs such a field raises the catalogue's format
     format 2    VERSION_KEY = (version, format)       nodes of the first release cannot decode it, so they get no lease and run no statement
     format 3    the same                              nodes of the second release find the format too new, and end
     format 4    the same                              so do nodes of the third release
+    format 5    the same                              so do nodes of the fourth release
 
 Invariants:
 - A format is raised only if all nodes know it (`leases`), and never lowered.
@@ -54,6 +55,18 @@ RELEASED_FIELDS: Mapping[int, Mapping[str, int]] = {
         "CompositeDescriptor": 11, "ConfigurationDescriptor": 9, "DomainDescriptor": 13, "DomainCheck": 4, "ExtensionDescriptor": 9,
         "RangeTypeDescriptor": 11, "RoutineDescriptor": 25, "RoutineArgument": 4,
     },
+    4: {
+        "RoleDescriptor": 17, "Membership": 2, "DatabaseDescriptor": 22, "EnumLabels": 5, "Grant": 5, "DefaultGrant": 4, "TypeOwner": 2,
+        "TypeComment": 2, "TypeGrants": 2, "SchemaDescriptor": 6, "TableDescriptor": 37, "ColumnDescriptor": 17, "SqlType": 11,
+        "RowFields": 5, "DomainName": 4, "Collation": 4, "RangeNames": 3, "RangeName": 3, "IdentityKind": 3, "IndexDescriptor": 35,
+        "IndexColumn": 2, "IndexExpression": 3, "CheckDescriptor": 6, "RowLayout": 2, "LayoutColumn": 8, "ValueShape": 2,
+        "ForeignKeyDescriptor": 13, "PendingChange": 6, "JobStatement": 3, "ViewReference": 4, "PolicyDescriptor": 10,
+        "TriggerDescriptor": 17, "RowTtl": 4, "SequenceDescriptor": 19, "CollationDescriptor": 11, "CompositeDescriptor": 11,
+        "ConfigurationDescriptor": 9, "DomainDescriptor": 13, "DomainCheck": 4, "ExtensionDescriptor": 9, "RangeTypeDescriptor": 11,
+        "RoutineDescriptor": 26, "RoutineArgument": 4, "Locale": 2, "KeyExpression": 3, "PartitionKey": 6, "PartitionBound": 6,
+        "PartitionOf": 3, "PublicationDescriptor": 14, "ListedTable": 3, "ListedSchema": 1, "OperatorDescriptor": 17,
+        "FunctionReference": 2, "OperatorReference": 2, "Implementation": 8, "Aggregate": 4,
+    },
 }  # fmt: skip
 """The number of fields of each struct in each released format.  Later versions add fields at the end of a struct."""
 
@@ -100,7 +113,7 @@ def _fits(value: object, format: int) -> bool:
         return all(_fits(part, format) for part in value)
     if not isinstance(value, msgspec.Struct):
         return True
-    if (isinstance(value, SqlType) and value.name.since > format) or _names_predefined_role(value):
+    if (isinstance(value, SqlType) and value.name.since > format) or (format < FORMAT_OF_DEFINITIONS and _names_predefined_role(value)):
         return False
     parts = msgspec.structs.astuple(value)
     known = RELEASED_FIELDS[format].get(type(value).__name__, len(parts))
