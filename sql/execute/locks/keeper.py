@@ -118,6 +118,8 @@ class LockKeeper:
         self._passed = MIN_TIMESTAMP
         """The timestamp of the last round."""
         self._storing = trio.Lock()
+        self._outage: tuple[int, str] = (0, "")
+        """The last failure to reach the system range: a number from `_numbers`, taken at its end, and its message."""
         self._has_work = trio.Event()
 
     @property
@@ -248,12 +250,19 @@ class LockKeeper:
         number, failures = next(self._numbers), 0
         async with self._storing:
             while next(iter(self._marked.values()), number) < number or self._is_renewal_due():
+                # Callers that have queued behind a failed round share its error.  Each would otherwise wait as long again.
+                if self._outage[0] > number:
+                    raise RangeUnavailableError(self._outage[1])
                 try:
                     await self._round(is_for_lease=failures > 0 and self._is_renewal_due())
+                except RangeUnavailableError as error:
+                    self._outage = next(self._numbers), str(error)
+                    raise
                 except (TransactionRetryError, RowLockedError, AmbiguousCommitError) as error:
                     failures += 1
                     if failures == ATTEMPTS_MAX:
-                        raise RangeUnavailableError(f"the locks could not be changed: {error}") from error
+                        self._outage = next(self._numbers), f"the locks could not be changed: {error}"
+                        raise RangeUnavailableError(self._outage[1]) from error
                     await trio.sleep(_PAUSE_S * failures)
 
     async def _round(self, *, is_for_lease: bool) -> None:
