@@ -14,6 +14,7 @@ Not here: the buffer (`buffer`), the commit (`flushed_commit`).
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 
 import msgspec
 import trio
@@ -314,17 +315,23 @@ class FlushedWrites:
         self._has_ended = True
         self._forget()
 
-    def abort_later(self) -> None:
-        """Abort the transaction in the background."""
-        if not self._has_ended:
-            self._cleaner.start(self._abort)
+    def abort_later(self) -> trio.Event:
+        """Abort the transaction in the background.  Return an event that is set when others no longer take it for running."""
+        is_recorded = trio.Event()
+        if self._has_ended:
+            is_recorded.set()
+        else:
+            self._cleaner.start(partial(self._abort, is_recorded))
+        return is_recorded
 
-    async def _abort(self) -> None:
+    async def _abort(self, is_recorded: trio.Event) -> None:
         try:
             reply = await self.abort()
         except KvError:
             await self.abandon()
             raise
+        finally:
+            is_recorded.set()
         if reply.status in (TxnStatus.ABORTED, TxnStatus.GONE):
             await self.finish(None)
         else:

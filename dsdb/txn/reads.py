@@ -66,10 +66,10 @@ _Locked: TypeAlias = dict[bytes, tuple[bool, bytes | None]]
 
 
 class _LockAsked(NamedTuple):
-    """The terms of a locking read.  until: time limit by this node's clock."""
+    """The terms of a locking read.  timeout_s: limits each wait for other holders."""
 
     wait: LockWait
-    until: float | None
+    timeout_s: float | None
     strength: LockStrength
 
 
@@ -251,12 +251,12 @@ class TxnReads(TxnWrites, eq=False):
             await self._undo_flushed()
             await self._unpack_at(keys)
         rest = sorted({key for key in keys if self._buffer.get(key) is None})
-        ask = _LockAsked(LockWait(wait.value), None if timeout_s is None else self._sender.now() + timeout_s, strength)
+        ask = _LockAsked(LockWait(wait.value), timeout_s, strength)
         try:
             found = await (self._lock(rest, ask, self._snapshot) if self._weak is None else self._lock_weakly(rest, ask, self._weak))
             if strength is LockStrength.UPDATE and len(rest) < len(keys) and self._locks is not None and self._locks.has_weaker:
                 written = {key: LockMode.UPDATE for key in keys if self._buffer.get(key) is not None}
-                found |= dict.fromkeys(await self._locks.lock(written, ask.wait, ask.until, self._latest_savepoint), (False, None))
+                found |= dict.fromkeys(await self._locks.lock(written, ask.wait, ask.timeout_s, self._latest_savepoint), (False, None))
         except KvError as error:
             raise self.port_error(error) from error
         if wait is RowWait.SKIP:
@@ -271,8 +271,8 @@ class TxnReads(TxnWrites, eq=False):
         ts, newest, newer_key = await self.read_timestamp(), MIN_TIMESTAMP, b""
         try:
             async for keys in parts:
-                until = None if timeout_s is None else self._sender.now() + timeout_s
-                found = await self._own_locks().lock_many(keys, ts, LockWait(wait.value), until, LockMode(strength), self._latest_savepoint)
+                locks, mode = self._own_locks(), LockMode(strength)
+                found = await locks.lock_many(keys, ts, LockWait(wait.value), timeout_s, mode, self._latest_savepoint)
                 if found is None:
                     await self.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength)
                     continue
@@ -338,7 +338,7 @@ class TxnReads(TxnWrites, eq=False):
             ts = current.ts
             earlier = current.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None else None
             count, reply = await self._own_locks().read(
-                rest, ts, ask.wait, ask.until, LockMode(ask.strength), self._latest_savepoint, known_ts, earlier
+                rest, ts, ask.wait, ask.timeout_s, LockMode(ask.strength), self._latest_savepoint, known_ts, earlier
             )
             if earlier is not None and reply.ts != ts and isinstance(reply, LockedReadReply):
                 if current.ts != ts or current.reads.few_keys(EARLIER_KEYS_MAX) != earlier:

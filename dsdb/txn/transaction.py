@@ -109,11 +109,10 @@ class KvTransaction(TxnReads, eq=False):
         await self._lock_modes({key: LockMode(strength) for key, strength in strengths.items()}, LockWait(wait.value), timeout_s)
 
     async def _lock_modes(self, modes: Mapping[bytes, LockMode], wait: LockWait, timeout_s: float | None) -> None:
-        until = None if timeout_s is None else self._sender.now() + timeout_s
         locks = self._own_locks()
         locks.start_ts = self.start_ts
         try:
-            await locks.lock(modes, wait, until, self._latest_savepoint)
+            await locks.lock(modes, wait, timeout_s, self._latest_savepoint)
         except KvError as error:
             raise self.port_error(error) from error
 

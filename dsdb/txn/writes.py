@@ -187,7 +187,7 @@ class TxnWrites(msgspec.Struct, eq=False):
         if self._locks is not None:
             self._locks.end()
         if self._flushed is not None:
-            self._flushed.abort_later()
+            self._own_locks().note_release(self._flushed.abort_later())
 
     # ---- Flushed writes ----
 

@@ -18,6 +18,7 @@ Invariants:
 """
 
 import logging
+import math
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from functools import partial
@@ -86,8 +87,10 @@ class LockHeartbeats:
         """Key → attempts whose locks in its range are to be released."""
         self._released = trio.Event()
         """Set when those releases are done."""
-        self._unlocking = 0
+        self.unlocking = 0
         """Background tasks that release locks."""
+        self._under_way: dict[trio.Event, Container[bytes]] = {}
+        """For each release that these tasks have begun, its keys."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Send heartbeats, until cancelled."""
@@ -124,8 +127,8 @@ class LockHeartbeats:
             for key in rest:
                 self._ended.setdefault(key, []).append(attempt)
                 later[key] = self._released
-            if self._unlocking < UNLOCKING_MAX:
-                self._unlocking += 1
+            if self.unlocking < UNLOCKING_MAX:
+                self.unlocking += 1
                 self._tasks.start_job(self._nursery, "row locks", self._unlock)
         return later
 
@@ -169,12 +172,20 @@ class LockHeartbeats:
         try:
             while self._ended:
                 ended, released, self._ended, self._released = self._ended, self._released, {}, trio.Event()
+                self._under_way[released] = ended
                 try:
                     await self._send(UnlockRequest, ended)
                 finally:
+                    del self._under_way[released]
                     released.set()
         finally:
-            self._unlocking -= 1
+            self.unlocking -= 1
+
+    async def wait_released(self, keys: Sequence[bytes]) -> None:
+        """Wait until the ended attempts of this node have released some keys.  A write does not wait for that for its KEY SHARE locks."""
+        for released, ended in [*self._under_way.items(), (self._released, self._ended)]:
+            if any(key in ended for key in keys):
+                await released.wait()
 
     async def _send_heartbeats(self) -> None:
         """Send a heartbeat to every range in which open attempts hold locks."""
@@ -244,7 +255,7 @@ class TxnLocks:
         keys: Sequence[bytes],
         ts: Timestamp | None,
         wait: LockWait,
-        until: float | None,
+        timeout_s: float | None,
         mode: LockMode = LockMode.UPDATE,
         savepoint: int = 0,
         known_ts: Timestamp | None = None,
@@ -252,15 +263,15 @@ class TxnLocks:
     ) -> tuple[int, LockedReadReply | NewerReply]:
         """Lock and read the first keys (ascending) at `ts`, or at a fresh timestamp if None; return their number and the reply.
 
-        until: time limit by this node's clock.  savepoint: the latest that is kept.  known_ts, earlier: as in LockedReadRequest.
-        Raises RowLockedError, DeadlockError, KvError.
+        timeout_s: limits the wait for other holders in each request.  savepoint: the latest that is kept.
+        known_ts, earlier: as in LockedReadRequest.  Raises RowLockedError, DeadlockError, KvError.
         """
         self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
         if ts is not None and len(keys) > 1 and not self._is_contended and len(groups := self._groups_of_round(keys)) > 1:
             await self._before_locking(ts, savepoint)
             if (reply := await self._lock_free(groups, ts, wait, mode, savepoint)).values:
                 return len(reply.values), reply
-        return await self._lock_first(keys, ts, wait, until, mode, savepoint, (), (), known_ts, earlier)
+        return await self._lock_first(keys, ts, wait, timeout_s, mode, savepoint, (), (), known_ts, earlier)
 
     def _groups_of_round(self, keys: Sequence[bytes]) -> Groups[bytes]:
         """Return the first keys by range, as far as one round may ask for them; none if this node serves them all.
@@ -308,21 +319,21 @@ class TxnLocks:
         except RowLockedError:
             return None
 
-    async def lock(self, modes: Mapping[bytes, LockMode], wait: LockWait, until: float | None, savepoint: int) -> set[bytes]:
+    async def lock(self, modes: Mapping[bytes, LockMode], wait: LockWait, timeout_s: float | None, savepoint: int) -> set[bytes]:
         """Lock keys, each in its mode, without reading them.  Return the keys that were skipped.  Raises as `read` does."""
         keys, skipped = sorted(modes), set[bytes]()
         done = 0
         while done < len(keys):
             part = keys[done : done + LOCKED_KEYS_MAX]
             ts = self.start_ts or await self._sender.fresh()
-            count, reply = await self._lock_first(part, ts, wait, until, LockMode.UPDATE, savepoint, [modes[key] for key in part])
+            count, reply = await self._lock_first(part, ts, wait, timeout_s, LockMode.UPDATE, savepoint, [modes[key] for key in part])
             if isinstance(reply, LockedReadReply):
                 skipped.update(key for key, is_locked in zip(part, reply.locked) if not is_locked)
             done += count
         return skipped
 
     async def lock_many(
-        self, keys: Sequence[bytes], ts: Timestamp, wait: LockWait, until: float | None, mode: LockMode, savepoint: int
+        self, keys: Sequence[bytes], ts: Timestamp, wait: LockWait, timeout_s: float | None, mode: LockMode, savepoint: int
     ) -> Timestamp | None:
         """Lock many keys (ascending) without reading them.  Raises as `read` does.
 
@@ -332,7 +343,7 @@ class TxnLocks:
         done, newest = 0, MIN_TIMESTAMP
         while done < len(keys):
             awaited, further = keys[done : done + AWAITED_KEYS], keys[done + AWAITED_KEYS : done + AWAITED_KEYS + FURTHER_KEYS_MAX]
-            count, reply = await self._lock_first(awaited, ts, wait, until, mode, savepoint, (mode,) * len(awaited), further)
+            count, reply = await self._lock_first(awaited, ts, wait, timeout_s, mode, savepoint, (mode,) * len(awaited), further)
             if not isinstance(reply, LockedReadReply) or reply.newest is None:
                 return None
             done, newest = done + count + reply.further, max(newest, reply.newest)
@@ -344,7 +355,7 @@ class TxnLocks:
         keys: Sequence[bytes],
         ts: Timestamp | None,
         wait: LockWait,
-        until: float | None,
+        timeout_s: float | None,
         mode: LockMode,
         savepoint: int,
         write_modes: Sequence[LockMode],
@@ -373,7 +384,7 @@ class TxnLocks:
                 request = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)]))
             self._note_range(entry, group, mode)
             try:
-                reply = await self._ask(request, until)
+                reply = await self._ask(request, timeout_s)
             except KvError as error:
                 if isinstance(error.detail, RangeKeyMismatch):
                     continue
@@ -414,14 +425,17 @@ class TxnLocks:
         """Return the noted keys (ascending) that are not written.  The outcome of a commit follows only written keys through a split."""
         return sorted([key for key in set(self.keys).union(*self._noted) if key not in written])
 
-    async def _ask(self, request: LockedReadRequest, until: float | None) -> Reply:
+    async def _ask(self, request: LockedReadRequest, timeout_s: float | None) -> Reply:
         router, key = self._sender.router, request.keys[0]
+        # Only the time in the leaseholder's queue counts, and not that of messages or of the search for a leaseholder.
+        left_s = math.inf if timeout_s is None else timeout_s
+        if self._heartbeats.unlocking and request.mode is LockMode.UPDATE and (timeout_s or request.wait is not LockWait.WAIT):
+            await self._heartbeats.wait_released(request.keys)
 
         def make(desc: RangeDescriptor) -> LockedReadRequest:
-            if until is None and desc.range_id == request.range_id:
+            if left_s >= WAIT_S and desc.range_id == request.range_id:
                 return request
-            left_s = WAIT_S if until is None else min(WAIT_S, max(until - self._sender.now(), 0.0))
-            return replace(request, range_id=desc.range_id, wait_s=left_s)
+            return replace(request, range_id=desc.range_id, wait_s=min(WAIT_S, left_s))
 
         while True:
             try:
@@ -432,8 +446,8 @@ class TxnLocks:
                     raise
                 if error.detail.is_deadlock:
                     raise DeadlockError("it waited for a lock of a transaction that waited for this one", error.detail.key) from error
-                is_waiting = request.wait is LockWait.WAIT
-                if not is_waiting or (until is not None and self._sender.now() >= until):
+                is_waiting, left_s = request.wait is LockWait.WAIT, left_s - WAIT_S
+                if not is_waiting or left_s <= 0:
                     raise RowLockedError("locked by another transaction", error.detail.key, is_late=is_waiting) from error
 
     def unlock_after(self, savepoint: int) -> None:
@@ -447,6 +461,10 @@ class TxnLocks:
         """Release the locks that were taken on some keys (ascending) after a savepoint."""
         self.granted.clear()
         await self._heartbeats.unlock_keys(self.attempt, keys, savepoint)
+
+    def note_release(self, is_done: trio.Event) -> None:
+        """Let `wait_released` also wait for an event."""
+        self._unlocking.append(is_done)
 
     async def wait_released(self) -> None:
         """Wait for the releases under way, so that the client's next NOWAIT or SKIP LOCKED finds the rows free.  It is not cancelled."""

@@ -1,8 +1,8 @@
 """Takes a lock for a statement, and waits for it: until it is granted, lock_timeout ends, or it is the victim of a deadlock."""
 
 import math
-from collections.abc import Sequence
-from contextlib import nullcontext
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from functools import partial
 
 import trio
@@ -16,6 +16,25 @@ from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.locks.keeper import Blocking, LockKeeper
 from dsdb.sql.execute.locks.lock_rows import OBJECTS, Lock, TargetKind
 from dsdb.sql.execute.locks.own_claims import OwnClaim
+
+
+class LockTimer:
+    """Applies lock_timeout to the waits for one lock.  It runs only while another session is in the way, not while dsdb stores the lock."""
+
+    def __init__(self, session: SessionState) -> None:
+        self._left_s = session.lock_timeout_ms / 1000 or math.inf
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Count the time of a wait, and cancel it when lock_timeout is used up.  Raises LockNotAvailableError then."""
+        began = trio.current_time()
+        try:
+            with trio.move_on_after(max(self._left_s, 0)) as scope:
+                yield
+        finally:
+            self._left_s -= trio.current_time() - began
+        if scope.cancelled_caught:
+            raise _timed_out()
 
 
 async def ask_for(wanted: Sequence[Lock], session: SessionState, services: Services, *, may_wait: bool = True) -> list[OwnClaim]:
@@ -42,14 +61,14 @@ async def ask_for(wanted: Sequence[Lock], session: SessionState, services: Servi
     return claims
 
 
-async def wait_granted(claims: Sequence[OwnClaim], session: SessionState, services: Services) -> None:
+async def wait_granted(claims: Sequence[OwnClaim], session: SessionState, services: Services, timer: LockTimer | None = None) -> None:
     """Wait for some claims.  If the wait fails, withdraw those that are not granted.
 
     Raises LockNotAvailableError, DeadlockDetectedError, LockLostError, CannotConnectNowError, PortError.
     """
     session.locks.release_unneeded(besides={claim.lock for claim in claims})
     try:
-        with trio.move_on_after(lock_timeout_s(session)):
+        with (timer or LockTimer(session)).running():
             for claim in claims:
                 while not claim.decided.is_set():
                     await _wait_in_graph(claim, services.locks)
@@ -59,7 +78,7 @@ async def wait_granted(claims: Sequence[OwnClaim], session: SessionState, servic
                 session.locks.withdraw(claim.lock)
     _check(claims, session)
     if not all(claim.is_granted for claim in claims):
-        raise timed_out()
+        raise _timed_out()
 
 
 async def _wait_in_graph(claim: OwnClaim, keeper: LockKeeper) -> None:
@@ -98,13 +117,7 @@ def deadlock(pid: int, lock: Lock, blockers: Sequence[int]) -> DeadlockDetectedE
     return DeadlockDetectedError("deadlock detected", detail=detail)
 
 
-def lock_timeout_s(session: SessionState) -> float:
-    """Return the time limit of a wait for a lock."""
-    return session.lock_timeout_ms / 1000 or math.inf
-
-
-def timed_out() -> LockNotAvailableError:
-    """Return the error for a wait that has exceeded lock_timeout."""
+def _timed_out() -> LockNotAvailableError:
     return LockNotAvailableError("canceling statement due to lock timeout")
 
 

@@ -27,7 +27,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.lock_waits import ask_for, lock_timeout_s, timed_out, wait_granted
+from dsdb.sql.execute.context.lock_waits import LockTimer, ask_for, wait_granted
 from dsdb.sql.execute.context.services import Execution, Services
 from dsdb.sql.execute.locks.lock_rows import Lock, Target, TargetKind, table_lock
 from dsdb.sql.parse.dialect.cursor import TableName
@@ -35,8 +35,6 @@ from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError
 
-NOWAIT_S = 5.0
-"""How long NOWAIT waits for a new watch, which a dead node delays as it delays a schema change."""
 ATTEMPTS_MAX = 20
 """Times that a watch may change before the claim of a LOCK TABLE is stored."""
 AHEAD_FACTOR, AHEAD_MAX = 16, 400
@@ -115,26 +113,26 @@ class LockPlan:
 
 
 async def take_explicit(
-    locks: Sequence[Lock], execution: Execution, *, patience_s: float = math.inf, likely_next: Callable[[], Iterable[int]] = tuple
+    locks: Sequence[Lock],
+    execution: Execution,
+    *,
+    patience_s: float = math.inf,
+    likely_next: Callable[[], Iterable[int]] = tuple,
+    timer: LockTimer | None = None,
 ) -> bool:
     """Take some locks together, until the end of the transaction.  The statement must not hold the catalogue.
 
     patience_s: how long to stay in their queues; likely_next: see `_watches`.  Return False, without any of them, if that was too short.
-    Raises as `ask_for` and `wait_granted` do.
+    timer: has counted earlier waits for the same locks.  Raises as `ask_for` and `wait_granted` do.
     """
     session, services, may_wait = execution.session, execution.services, patience_s > 0
     for _ in range(ATTEMPTS_MAX):
-        with trio.move_on_after(lock_timeout_s(session) if may_wait else NOWAIT_S) as scope:
-            watches = await _watches(locks, services, likely_next)
-        if scope.cancelled_caught:
-            if may_wait:
-                raise timed_out()
-            return False
+        watches = await _watches(locks, services, likely_next)
         claims = await ask_for(locks, session, services, may_wait=may_wait)
         is_watched = not watches or set(watches) <= set(await read_watches(services.begin(), [watch.table_id for watch in watches]))
         if is_watched and may_wait and not all(claim.is_granted for claim in claims):
             with trio.move_on_after(patience_s):
-                await wait_granted(claims, session, services)
+                await wait_granted(claims, session, services, timer)
         if is_watched and all(claim.is_granted and claim.lock in session.locks.claims for claim in claims):
             session.locks.of_transaction.update(dict.fromkeys(locks))
             return True

@@ -33,7 +33,7 @@ from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.errors import FeatureNotSupportedError, SerializationError
-from dsdb.sql.execute.context.lock_waits import lock_timeout_s, timed_out
+from dsdb.sql.execute.context.lock_waits import LockTimer
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.context.table_locks import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
 from dsdb.sql.execute.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, sequence_lock, table_lock
@@ -187,14 +187,12 @@ async def _take_together(locks: Sequence[Lock], execution: Execution) -> None:
         await wait_for_holders(watched, execution, lambda held: _is_dump(held) and (held.transaction,))
         await take_explicit(locks, execution)
         return
-    patience_s = PATIENCE_S if on_tables else math.inf
-    with trio.move_on_after(lock_timeout_s(execution.session)):
-        while True:
-            await wait_for_holders(on_tables, execution, lambda held: _is_obstacle(held) and (held.transaction,))
-            if await take_explicit(locks, execution, patience_s=patience_s):
-                return
-            patience_s *= 2
-    raise timed_out()
+    patience_s, timer = PATIENCE_S if on_tables else math.inf, LockTimer(execution.session)
+    while True:
+        await wait_for_holders(on_tables, execution, lambda held: _is_obstacle(held) and (held.transaction,), timer)
+        if await take_explicit(locks, execution, patience_s=patience_s, timer=timer):
+            return
+        patience_s *= 2
 
 
 def _is_dump(held: SessionLock) -> bool:

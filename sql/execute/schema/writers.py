@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from dsdb.sql.execute.context.lock_waits import deadlock, lock_timeout_s, timed_out
+from dsdb.sql.execute.context.lock_waits import LockTimer, deadlock
 from dsdb.sql.execute.context.services import Execution, Services
 from dsdb.sql.execute.locks.keeper import Blocking
 from dsdb.sql.execute.locks.lock_rows import Lock, SessionLock, TargetKind
@@ -35,11 +35,13 @@ def session_locks(services: Services, table_ids: Sequence[int] | None) -> list[S
     ]
 
 
-async def wait_for_holders(wanted: Sequence[Lock], execution: Execution, counts: Callable[[SessionLock], object]) -> None:
+async def wait_for_holders(
+    wanted: Sequence[Lock], execution: Execution, counts: Callable[[SessionLock], object], timer: LockTimer | None = None
+) -> None:
     """Wait for the sessions that now hold locks which conflict with some table locks.  The statement must not hold the catalogue.
 
     counts: gives a false value for a lock that does not matter; the wait for another ends when its value changes.
-    Raises LockNotAvailableError, DeadlockDetectedError.
+    timer: has counted earlier waits for the same locks.  Raises LockNotAvailableError, DeadlockDetectedError.
     """
     locks, signals = execution.session.locks, execution.services.locks.signals
     conflicts: dict[int, int] = {}
@@ -70,7 +72,7 @@ async def wait_for_holders(wanted: Sequence[Lock], execution: Execution, counts:
     first, victim = locks.awaited[0], trio.CancelScope()
     try:
         with (
-            trio.move_on_after(lock_timeout_s(execution.session)),
+            (timer or LockTimer(execution.session)).running(),
             victim,
             signals.waiting(locks.pid, "relation", look, victim.cancel, refresh),
         ):
@@ -81,4 +83,4 @@ async def wait_for_holders(wanted: Sequence[Lock], execution: Execution, counts:
     finally:
         locks.awaited = ()
     if left:
-        raise deadlock(locks.pid, first, look()[0]) if victim.cancelled_caught else timed_out()
+        raise deadlock(locks.pid, first, look()[0])
