@@ -21,10 +21,12 @@ _DEFAULTS = {"connect_timeout": "10", "keepalives_idle": "20", "keepalives_inter
 """So that a server which has vanished is noticed within a minute.  The connection string overrides them."""
 _FORMS = "Write host=... port=... dbname=... user=..., with the parameters of libpq, or a URL that begins with postgresql://."
 SESSION_SETUP = (
+    "SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings "
+    "WHERE name IN ('transaction_timeout', 'idle_session_timeout'); "
     "SET datestyle = 'ISO, MDY'; SET intervalstyle = postgres; SET extra_float_digits = 3; SET timezone = 'UTC'; SET bytea_output = hex; "
     "SET standard_conforming_strings = on; SET statement_timeout = 0; SET lock_timeout = 0; SET idle_in_transaction_session_timeout = 0"
 )
-"""Makes the text of values exact and unambiguous, and lets a long copy end."""
+"""Makes the text of values exact and unambiguous, and lets a long copy end.  Older versions lack the first two timeouts."""
 
 
 def check_library() -> None:

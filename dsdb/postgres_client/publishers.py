@@ -59,6 +59,8 @@ class PostgresPublisher:
     def __init__(self, link: Link) -> None:
         self._query, self._version = link.query, link.server_version
         self.read, self.write = link.read, link.write
+        self.sends_generated = self._version >= 180_000
+        """Whether its publications can have generated columns."""
 
     async def log_end(self) -> int:
         """Return the position up to which its log is durable."""
@@ -81,10 +83,10 @@ class PostgresPublisher:
         has_lists = self._version >= 150_000
         is_sent = "a.attnum > 0 AND NOT a.attisdropped" + (" AND a.attname = ANY (t.attnames)" if has_lists else "")
         # Since version 18 the view has a generated column only if it is sent.
-        is_sent += " AND a.attgenerated = ''" if 120_000 <= self._version < 180_000 else ""
+        is_sent += " AND a.attgenerated = ''" if self._version >= 120_000 and not self.sends_generated else ""
         rows = await self._query(
             f"SELECT c.oid, t.pubname, n.nspname, c.relname, c.relkind, {'t.rowfilter' if has_lists else 'NULL'}, "
-            "a.attname, a.atttypid, a.atttypmod "
+            f"a.attname, a.atttypid, a.atttypmod, {'a.attgenerated' if self.sends_generated else 'NULL'} "
             "FROM pg_catalog.pg_publication_tables t JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname "
             "JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename "
             f"LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND {is_sent} "
@@ -94,6 +96,11 @@ class PostgresPublisher:
         # Their rows come as those of a partitioned table.
         partitions = await self._partitions(tables)
         return [table for table in tables if table.oid not in partitions]
+
+    async def generated_columns(self, oid: int) -> frozenset[str]:
+        """Return the names of a table's generated columns."""
+        rows = await self._query(f"SELECT attname FROM pg_catalog.pg_attribute WHERE attrelid = {oid} AND attgenerated <> ''")
+        return frozenset([name or "" for [name] in rows])
 
     async def _partitions(self, tables: Sequence[PublishedTable]) -> set[int]:
         """Return the oids of the partitions of some tables, at all levels."""
@@ -149,7 +156,7 @@ class PostgresPublisher:
     async def begin_copy(self, table: PublishedTable) -> None:
         """Ask for the published rows and columns of a table, in the text format of COPY."""
         columns = ", ".join([_name(name) for name, *_ in table.columns])
-        if table.row_filter is None and not table.is_partitioned and columns:
+        if table.row_filter is None and not table.is_partitioned and not table.generated and columns:
             await self._query(f"COPY {_name(table.schema)}.{_name(table.name)} ({columns}) TO STDOUT")
         else:
             await self._query(f"COPY (SELECT {columns} FROM {_rows_of(table)} WHERE {table.row_filter or 'true'}) TO STDOUT")
@@ -171,4 +178,7 @@ def _table_of(rows: Sequence[Sequence[str | None]]) -> PublishedTable:
         raise FeatureNotSupportedError(f'cannot use different column lists for table "{schema}.{name}" in different publications')
     filters = dict.fromkeys([row[5] for row in rows])
     row_filter = None if None in filters else " OR ".join([f"({each})" for each in filters])
-    return PublishedTable(oid=int(oid), schema=schema, name=name, is_partitioned=kind == "p", columns=lists.pop(), row_filter=row_filter)
+    generated = frozenset([row[6] for row in rows if row[6] and row[9]])
+    return PublishedTable(
+        oid=int(oid), schema=schema, name=name, is_partitioned=kind == "p", columns=lists.pop(), row_filter=row_filter, generated=generated
+    )

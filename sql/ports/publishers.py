@@ -25,6 +25,8 @@ class PublishedTable(msgspec.Struct, frozen=True, kw_only=True):
     is_partitioned: bool = False
     columns: SourceColumns = ()
     row_filter: str | None = None
+    generated: frozenset[str] = frozenset()
+    """Those of its columns that the source computes from others."""
 
 
 class Publisher(Protocol):

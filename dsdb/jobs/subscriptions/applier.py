@@ -10,7 +10,7 @@ Invariants:
 """
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Protocol, TypeAlias, assert_never
 
 import msgspec
@@ -80,10 +80,17 @@ class _Transaction(msgspec.Struct):
 
 
 class Applier:
-    """Applies one stream, which begins at the target's position."""
+    """Applies one stream, which begins at the target's position.  computed: finds the columns that both servers generate."""
 
-    def __init__(self, stream: Stream, target: Target, tables: Sequence[SubscribedTable], now_us: Callable[[], int]) -> None:
-        self._stream, self._target, self._now_us = stream, target, now_us
+    def __init__(
+        self,
+        stream: Stream,
+        target: Target,
+        tables: Sequence[SubscribedTable],
+        now_us: Callable[[], int],
+        computed: Callable[[pgoutput.Relation], Awaitable[Collection[str]]] | None = None,
+    ) -> None:
+        self._stream, self._target, self._now_us, self._computed = stream, target, now_us, computed
         self._relations = Relations(tables, target.subscription.refreshed_lsn)
         self._open: _Transaction | None = None
         self._waiting: list[_Transaction] = []
@@ -145,7 +152,7 @@ class Applier:
             case pgoutput.Keepalive():
                 self.received_lsn = max(self.received_lsn, message.lsn if txn is None else 0)
             case pgoutput.Relation():
-                self._relations.describe(message)
+                self._relations.describe(message, () if self._computed is None else await self._computed(message))
             case pgoutput.Change() | pgoutput.Truncate() | pgoutput.Begin() | pgoutput.Commit() | pgoutput.FromElsewhere():
                 raise ProtocolViolationError(f"the publisher sent a message out of order: {type(message).__name__}")
             case None:
@@ -170,6 +177,7 @@ class Applier:
         table = self._relations.table(change.oid, txn.lsn)
         if table is None:
             return None
+        change = self._relations.narrowed(change)
         sent, changed = self._relations.sent(change.oid, table)
         if changed is not None:
             txn.tables.append(changed)

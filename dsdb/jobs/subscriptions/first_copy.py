@@ -66,6 +66,8 @@ async def _copy(
     catalog = await target.catalog([table.table_id])
     described = catalog.table_by_id(table.table_id)
     assert described is not None, "the target has checked that"
+    computed = found.generated & {column.name for column in described.columns if column.generated is not None}
+    found = replace(found, columns=tuple([column for column in found.columns if column[0] not in computed]))
     sent_positions(described, found.columns)
     await source.begin_copy(found)
     names = [column for column, *_ in found.columns]

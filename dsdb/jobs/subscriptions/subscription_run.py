@@ -1,6 +1,7 @@
 """Runs one subscription at this node, until it is altered or dropped, or another node has taken it over.
 
     connect ▸ check the slot ▸ new epoch ▸ first copies ▸ apply … ─ failure ─▶ note why ▸ back off ▸ connect …
+                                                          └─ a new partition ─▶ add it ▸ connect …
     beside it, all the time: sample the source's log; report
 
 Invariants:
@@ -19,10 +20,14 @@ from dsdb.jobs.job_loop import Claim
 from dsdb.jobs.subscriptions.applier import Applier, is_passing
 from dsdb.jobs.subscriptions.first_copy import copy_tables
 from dsdb.jobs.subscriptions.lag import Lag
+from dsdb.jobs.subscriptions.relations import UnknownTableError
 from dsdb.jobs.subscriptions.target import Target
+from dsdb.postgres_client.pgoutput import Relation
 from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublishers
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTable, Subscription, put_origin, read_progress
 from dsdb.sql.catalog.node_lease import retried
+from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import CannotConnectNowError, InternalError, ObjectNotInStateError, SqlError
 from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.statements.executor import StatementExecutor
@@ -86,8 +91,45 @@ class SubscriptionRun:
                 tables = await self._with_copies(found.tables, self._target)
                 await source.begin_changes(row.slot_name, found.origin.lsn, row.publications)
                 log.info("subscription %s follows its source from %s", row.name, lsn_text(found.origin.lsn))
-                self._applier = Applier(source, self._target, tables, self._services.now)
-                await self._applier.run()
+                computed = self._computed_columns if source.sends_generated else None
+                self._applier = Applier(source, self._target, tables, self._services.now, computed)
+                try:
+                    await self._applier.run()
+                except UnknownTableError as error:
+                    if not await self._add_partition(error.relation, tables, self._target):
+                        raise
+                    self._applier = None
+
+    def _table_named(self, relation: Relation) -> TableDescriptor | None:
+        """Return the table that has the name of one of the source's."""
+        catalog = self._services.catalogs.newest
+        assert catalog is not None, "the attempt has read it"
+        named = [each for each in catalog.tables(self._claim.row.database_id) if each.name == relation.name]
+        return next((each for each in named if schema_name(catalog, each) == relation.schema), None)
+
+    async def _computed_columns(self, relation: Relation) -> frozenset[str]:
+        """Return the sent columns that both servers generate.  The stream does not tell which the source does."""
+        row, table = self._claim.row, self._table_named(relation)
+        own = {column.name for column in table.columns if column.generated is not None} if table is not None else set()
+        if own.isdisjoint([name for name, *_ in relation.columns]):
+            return frozenset()
+        async with self._publishers.connect(row.conninfo, row.name, replicates=False) as source:
+            return await source.generated_columns(relation.oid) & own
+
+    async def _add_partition(self, relation: Relation, tables: list[SubscribedTable], target: Target) -> bool:
+        """Subscribe to a new table if it is a partition here, and tell whether it is.  The next attempt copies it."""
+        await target.run("ROLLBACK")
+        await self._services.catalogs.renew()
+        row, table = self._claim.row, self._table_named(relation)
+        if table is None or table.partition_of is None:
+            return False
+        if any(each.table_id == table.table_id or each.source_oid == relation.oid for each in tables):
+            return False
+        await target.begin()
+        added = SubscribedTable(row.subscription_id, table.table_id, relation.oid, relation.schema, relation.name, needs_copy=True)
+        await target.commit(target.origin.lsn, [added])
+        log.info("subscription %s adds the new partition %s.%s", row.name, relation.schema, relation.name)
+        return True
 
     async def _begin_epoch(self, slot_name: str, source: PostgresPublisher) -> Progress:
         """Keep all earlier runs from committing, and return the rows as they have left them."""
