@@ -1,9 +1,9 @@
 """`dsdb migrate`: moves a running PostgreSQL database to dsdb by logical replication, and back.  It uses only SQL on both servers.
 
     command, actions       the options, and the steps that each one runs
-    check, values          what would not move
+    check                  what would not move; `values` scans rows for it, and `routines` reads functions
     loading                roles, database and schema, from `definitions` and `schema`
-    stream                 a publication, its slot and its subscription
+    stream, publication    a publication, its slot and its subscription; which tables the publication lists
     uncarried              what logical replication does not carry: sequences, large objects, materialized views, unlogged tables
     checksums              compares tables while one side is being written
     switch, fence          moves the writes from one server to the other; keeps writers out of a database

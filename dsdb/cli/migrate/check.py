@@ -1,13 +1,14 @@
 """Finds all that would not move, each with its remedy.
 
 Invariants:
-- The source is only read.
+- The source is only read.  It tries its connection to dsdb in a transaction that is rolled back.
 - The target tries the real statements, in a transaction that is rolled back.  Only if it has no empty database for that, one is created
   and dropped.
 """
 
 import contextlib
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 
 import msgspec
@@ -15,12 +16,14 @@ import msgspec
 from dsdb.cli.migrate import definitions
 from dsdb.cli.migrate.migration import Migration
 from dsdb.cli.migrate.progress import progress
-from dsdb.cli.migrate.relations import MATERIALIZED_VIEW, SEQUENCE, TABLE, Relation, is_empty, relations_of
+from dsdb.cli.migrate.relations import MATERIALIZED_VIEW, SEQUENCE, TABLE, Relation, closed_to_owners, is_empty, relations_of
+from dsdb.cli.migrate.routines import PathUser, path_users
 from dsdb.cli.migrate.schema import shown
 from dsdb.cli.migrate.servers import OWN_NAME, Server, ServerError
-from dsdb.cli.migrate.values import Sample, scan_extremes
+from dsdb.cli.migrate.values import Sample, find_violations, scan_extremes
+from dsdb.postgres_client.connections import conninfo_of
 from dsdb.sql.resources.limits import ROW_BYTES_MAX
-from dsdb.sql.text.names import quoted_text
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.plurals import counted
 
 VERSION_MIN = 12
@@ -31,6 +34,13 @@ _OF_MISSING_OBJECTS = ("42P01", "42703", "42704", "42883", "3F000")
 _MISSING_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"|(\w+)\(')
 _BY_CODE_POINT = re.compile(r"(C|POSIX)(\..*)?")
 _NAMES_MAX = 10
+_CONNECT_WAIT_MS = 20_000
+_UNDEFINED_FUNCTION = "42883"
+_GENERATED_IN_IDENTITY = """
+    SELECT c.oid, quote_ident(attname), attgenerated = 'v', relreplident = 'f', coalesce(attnum = ANY (indkey), false)
+    FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attgenerated <> '' AND NOT attisdropped
+    LEFT JOIN pg_index ON indrelid = c.oid AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END ORDER BY 1, 2"""
+"""Each generated column: whether it is virtual, whether all columns are the identity, and whether it is in the key that finds rows."""
 
 
 class Finding(msgspec.Struct, frozen=True):
@@ -39,6 +49,8 @@ class Finding(msgspec.Struct, frozen=True):
     problem: str
     remedy: str
     is_blocking: bool = True
+    is_of_way_back: bool = False
+    """It would stop the way back, and so blocks a switch that wants one."""
 
 
 def check(migration: Migration, schema: Sequence[str]) -> list[Finding]:
@@ -46,7 +58,7 @@ def check(migration: Migration, schema: Sequence[str]) -> list[Finding]:
     source = migration.source
     if source.version < VERSION_MIN:
         return [Finding(f"the source is PostgreSQL {source.version}", f"Upgrade it to {VERSION_MIN} or later, or copy it with pg_dump.")]
-    relations = [relation for relation in relations_of(source) if not migration.is_skipped(f"CREATE TABLE {relation.name} (")]
+    relations = _moved_relations(migration)
     findings = [
         *_of_server(source, migration.state.name),
         *_of_rights(source, relations),
@@ -56,10 +68,14 @@ def check(migration: Migration, schema: Sequence[str]) -> list[Finding]:
     ]
     user = migration.cluster.parameters["user"]
     if migration.cluster.value(f"SELECT rolsuper FROM pg_roles WHERE rolname = {quoted_text(user)}"):
-        findings += _of_target(migration, schema, relations)
+        findings += [*_of_target(migration, schema, relations), *of_way_back(migration)]
     else:
         findings.append(Finding(f"{user} is not a superuser of dsdb, so the schema was not tried", "Connect to TARGET as root."))
     return sorted(findings, key=lambda finding: not finding.is_blocking)
+
+
+def _moved_relations(migration: Migration) -> list[Relation]:
+    return [relation for relation in relations_of(migration.source) if not migration.is_skipped(f"CREATE TABLE {relation.name} (")]
 
 
 def _listed(names: Sequence[str]) -> str:
@@ -120,12 +136,42 @@ def _of_rights(source: Server, relations: Sequence[Relation]) -> Iterator[Findin
         yield Finding(f"policies hide rows of {_listed(names)} from {user}", f"Run ALTER ROLE {user} BYPASSRLS. {superuser}")
     if source.value("SELECT NOT has_table_privilege('pg_largeobject', 'SELECT') AND EXISTS (SELECT FROM pg_largeobject_metadata)"):
         yield Finding(f"{user} may not read all large objects", "Connect as a superuser.")
-    yield Finding(f"the way back needs a superuser, and {user} is none", f"Switch with --no-way-back. {superuser}", is_blocking=False)
 
 
 def of_tables(source: Server, relations: Sequence[Relation]) -> list[Finding]:
     """Return what keeps a follower from getting the same rows.  A change of the schema may add that at any time."""
-    return [*_of_identities(source, relations), *_of_triggers(source, relations)]
+    unresolved = [one for one in path_users(source, relations) if set(one.names.values()) != {"public"}]
+    return [
+        *_of_identities(source, relations),
+        *_of_generated_columns(source, relations),
+        *_of_triggers(source, relations),
+        *[Finding(*_of_path(one, "the subscription")) for one in unresolved],
+    ]
+
+
+def _of_path(function: PathUser, caller: str) -> tuple[str, str]:
+    """Return the problem and the remedy for a function that relies on the search_path."""
+    path = ", ".join(map(quoted_name, dict.fromkeys([*function.names.values(), "public"])))
+    return (
+        f"{function.signature} names {_listed(list(function.names))} without a schema, but {caller} calls it without your search_path",
+        f"Run ALTER FUNCTION {function.signature} SET search_path = {path}.",
+    )
+
+
+def _of_generated_columns(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
+    names = {table.oid: table.name for table in relations if table.is_replicated}
+    for oid, column, is_virtual, is_full, is_in_key in source.rows(_GENERATED_IN_IDENTITY):
+        if oid in names and is_full and is_virtual:
+            yield Finding(
+                f"{names[oid]} has REPLICA IDENTITY FULL and the virtual column {column}: "
+                "publishing it would make its UPDATEs and DELETEs fail at the source",
+                "Give it a primary key and REPLICA IDENTITY DEFAULT, or make the column STORED.",
+            )
+        elif oid in names and is_in_key and not is_full:
+            yield Finding(
+                f"the replica identity of {names[oid]} has the generated column {column}, by which a follower cannot find rows",
+                f"Give it a key without that column, or run ALTER TABLE {names[oid]} REPLICA IDENTITY FULL.",
+            )
 
 
 def _of_triggers(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
@@ -140,25 +186,86 @@ def _of_triggers(source: Server, relations: Sequence[Relation]) -> Iterator[Find
 
 def _of_identities(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
     """Yield the tables whose UPDATEs and DELETEs PostgreSQL would refuse as soon as they are published."""
-    keyless = dict(
-        source.rows("""
-        SELECT oid, relreplident = 'f' FROM pg_class
-        WHERE relkind = 'r' AND (relreplident = 'f' OR pg_get_replica_identity_index(oid) IS NULL)""")
-    )
-    with_json = set(source.column("SELECT attrelid FROM pg_attribute WHERE atttypid IN ('json'::regtype, 'json[]'::regtype)"))
+    query = "SELECT oid FROM pg_class WHERE relkind = 'r' AND relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL"
+    keyless = set(source.column(query))
     for table in relations:
-        if not table.is_replicated or table.oid not in keyless:
-            continue
-        if not keyless[table.oid]:
+        if table.is_replicated and table.oid in keyless:
             yield Finding(
                 f"{table.name} has no replica identity: publishing it would make its UPDATEs and DELETEs fail at the source",
                 f"Give it a primary key that is not deferrable, or run ALTER TABLE {table.name} REPLICA IDENTITY FULL.",
             )
-        elif table.oid in with_json:
-            problem = f"on the way back, PostgreSQL cannot find the changed rows of {table.name}, because it cannot compare json"
-            yield Finding(
-                problem, "Its first UPDATE or DELETE would stop the way back. Give it a primary key, or use jsonb.", is_blocking=False
-            )
+
+
+def of_way_back(migration: Migration) -> list[Finding]:
+    """Return what would stop the changes from dsdb to PostgreSQL, and notes on them.  None of it keeps a migration from beginning."""
+    source, relations = migration.source, _moved_relations(migration)
+    [(user, is_superuser)] = source.rows("SELECT quote_ident(rolname), rolsuper FROM pg_roles WHERE rolname = current_user")
+    if is_superuser:
+        obstacles = [*_of_subscriber(migration), *_of_finding_rows(source, relations)]
+        obstacles += [_of_path(one, "the way back") for one in path_users(source, relations) if set(one.names.values()) == {"public"}]
+    else:
+        obstacles = [(f"the way back needs a superuser, and {user} is none", "Connect as a superuser.")]
+    return [
+        *[Finding(problem, f"{remedy} Or switch with --no-way-back.", False, is_of_way_back=True) for problem, remedy in obstacles],
+        *(_notes_on_way_back(source, user) if is_superuser else ()),
+    ]
+
+
+def _of_subscriber(migration: Migration) -> Iterator[tuple[str, str]]:
+    """Yield why PostgreSQL could not run a subscription to dsdb."""
+    source, target = migration.source, migration.target
+    needs = "('max_logical_replication_workers', 2), ('max_worker_processes', 3), ('max_active_replication_origins', 2)"
+    query = f"SELECT name, setting, least FROM pg_settings JOIN (VALUES {needs}) n (name, least) USING (name) WHERE setting::int < least"
+    for name, setting, least in source.rows(query):
+        yield f"{name} is {setting}, and the way back needs {least}", f"Run ALTER SYSTEM SET {name} = {least}, and restart PostgreSQL."
+    if source.value("SELECT pg_is_in_recovery()"):
+        return
+    address = target.conninfo_for_peer() if migration.has_begun else conninfo_of(migration.cluster.conninfo_for_peer(), dbname="defaultdb")
+    options = "create_slot = false, copy_data = false, enabled = false"
+    try:
+        with source.transaction(is_trial=True):
+            source.rows(f"SET LOCAL statement_timeout = {_CONNECT_WAIT_MS}")
+            source.rows(f"CREATE SUBSCRIPTION {_SCRATCH} CONNECTION {quoted_text(address)} PUBLICATION {_SCRATCH} WITH ({options})")
+    except ServerError as error:
+        if error.is_lost:
+            raise
+        files = ", and with copies of the certificates and the key that only its user can read" if "sslkey" in address else ""
+        remedy = f"Add --target-from-source URL, with the address at which PostgreSQL reaches dsdb{files}."
+        yield f"PostgreSQL cannot connect to dsdb for the way back: {migration.cluster.hidden(error.reason)}", remedy
+
+
+def _of_finding_rows(source: Server, relations: Sequence[Relation]) -> Iterator[tuple[str, str]]:
+    """Yield the tables in which PostgreSQL could not find the rows that dsdb has changed."""
+    names = {table.oid: table.name for table in relations if table.is_replicated}
+    problem = "the first UPDATE or DELETE of {} would stop the way back, because PostgreSQL cannot find its rows: {}"
+    for oid, column, _, _, is_in_key in source.rows(_GENERATED_IN_IDENTITY):
+        if oid in names and is_in_key:
+            yield problem.format(names[oid], f"its key has the generated column {column}"), "Give it a key without that column."
+    compared = """
+        SELECT oid FROM pg_class c WHERE relreplident = 'f'
+        AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate) ORDER BY 1"""
+    for name in filter(None, map(names.get, source.column(compared))):
+        try:
+            source.rows(f"SELECT DISTINCT * FROM ONLY {name} LIMIT 0")
+        except ServerError as error:
+            if error.sqlstate == _UNDEFINED_FUNCTION:
+                yield problem.format(name, error.reason), "Give it a primary key, or use a type that has equality, such as jsonb."
+            elif error.is_lost:
+                raise
+
+
+def _notes_on_way_back(source: Server, user: str) -> Iterator[Finding]:
+    if (encoding := source.value("SHOW server_encoding")) not in ("UTF8", "SQL_ASCII"):
+        problem = f"the encoding is {encoding}, but dsdb takes all of Unicode: the first character that {encoding} lacks stops the way back"
+        remedy = f"Until --finish, keep such characters out, for example with client_encoding = {encoding}. Or switch with --no-way-back."
+        yield Finding(problem, remedy, is_blocking=False)
+    if names := closed_to_owners(source):
+        problem = f"FORCE ROW LEVEL SECURITY or revoked rights keep the owners of {_listed(names)} from writing all rows"
+        remedy = f"So the way back writes as {user}, and also runs the functions of checks and indexes as that user."
+        yield Finding(problem, remedy, is_blocking=False)
+    if limit_ms := source.value("SELECT reset_val FROM pg_settings WHERE name = 'transaction_timeout' AND reset_val <> '0'"):
+        problem = f"transaction_timeout is {limit_ms} ms, so the way back stops at a transaction that takes longer to apply"
+        yield Finding(problem, f"Run ALTER ROLE {user} SET transaction_timeout = 0.", is_blocking=False)
 
 
 def _of_uncarried(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
@@ -201,7 +308,9 @@ def _of_target(migration: Migration, schema: Sequence[str], relations: Sequence[
         yield Finding(problem, "Convert such texts at the source.", is_blocking=False)
     unreadable = set(source.column("SELECT oid FROM pg_class WHERE NOT has_table_privilege(oid, 'SELECT') OR row_security_active(oid)"))
     samples: list[Sample] = []
-    for found in scan_extremes(source, [one for one in relations if one.kind == TABLE and one.oid not in unreadable]):
+    tables = [one for one in relations if one.kind == TABLE and one.oid not in unreadable]
+    yield from _of_checks(migration, schema, tables)
+    for found in scan_extremes(source, tables):
         samples += found.samples
         if found.row_bytes > ROW_BYTES_MAX:
             problem = f"{found.table} has a row of {found.row_bytes:,} bytes, and dsdb holds {ROW_BYTES_MAX:,} at most"
@@ -213,6 +322,22 @@ def _of_target(migration: Migration, schema: Sequence[str], relations: Sequence[
         yield from _of_values(trial, samples)
         statements = [*roles, *definitions.database_statements(source, trial.parameters["dbname"]), *schema]
         yield from _of_statements(trial, [one for one in statements if not migration.is_skipped(one)])
+
+
+def _of_checks(migration: Migration, schema: Sequence[str], tables: Sequence[Relation]) -> Iterator[Finding]:
+    """Yield the checks that would stop the first copy."""
+    for found in find_violations(migration.source, tables):
+        added = f"ADD CONSTRAINT {found.constraint} CHECK"
+        statements = [one for one in schema if added in one]
+        if statements and all(map(migration.is_skipped, statements)):
+            continue
+        problem = (
+            f"{found.table} has rows that {'fail in' if found.error else 'violate'} the check {found.constraint}, so the copy would stop"
+        )
+        pattern = shlex.quote(re.escape(added).replace("\\ ", " "))
+        skip = f"Or leave the check out with --skip {pattern}, and add it in dsdb after the copy."
+        other = "Or drop the check, and add it on both servers after the copy, as NOT VALID." if found.is_validated else skip
+        yield Finding(f"{problem}: {found.error or found.query}", f"Correct those rows. {other}")
 
 
 @contextlib.contextmanager

@@ -11,6 +11,7 @@ READ_ONLY = "default_transaction_read_only"
 _SERVER_SETTINGS = (
     *("TimeZone", "DateStyle", "IntervalStyle", "bytea_output", "default_text_search_config", "search_path"),
     *("default_transaction_isolation", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"),
+    *("idle_session_timeout", "transaction_timeout"),
 )
 """Settings of the source's configuration files that change what applications see.  They become settings of the database."""
 _LISTS_OF_NAMES = ("search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries")
@@ -53,15 +54,30 @@ def role_statements(source: Server, existing: Collection[str]) -> Iterator[str]:
             yield f"COMMENT ON ROLE {quoted_name(name)} IS {quoted_text(comment)}"
         for setting in role["rolconfig"] or ():
             yield f"ALTER ROLE {quoted_name(name)} {_set_clause(setting)}"
-    for group, member, inherits, grant in source.rows("""
+    for (group, member), options in memberships(source).items():
+        if group in new or member in new:
+            yield f"GRANT {quoted_name(group)} TO {quoted_name(member)}{' WITH ' if options else ''}{', '.join(options)}"
+
+
+def memberships(server: Server) -> dict[tuple[str, str], tuple[str, ...]]:
+    """Return the options of GRANT for each group and member, whoever has granted them.
+
+    PostgreSQL 16 and later make the creator of a role its member without any of its rights, only to administer it.  Such a membership is
+    left out: in dsdb, CREATEROLE gives that.
+    """
+    grants: dict[tuple[str, str, bool], list[dict[str, Any]]] = {}
+    for group, member, inherits, grant in server.rows("""
         SELECT pg_get_userbyid(m.roleid), r.rolname, r.rolinherit, to_jsonb(m)
         FROM pg_auth_members m JOIN pg_roles r ON r.oid = m.member ORDER BY 1, 2"""):
-        if group in new or member in new:
+        grants.setdefault((group, member, inherits), []).append({"inherit_option": inherits, "set_option": True} | grant)
+    found = {}
+    for (group, member, inherits), granted in grants.items():
+        is_admin, is_inherited, may_set = (any(grant[f"{name}_option"] for grant in granted) for name in ("admin", "inherit", "set"))
+        if is_inherited or may_set:
             # dsdb refuses the options of PostgreSQL 16.  Leaving them out would give the member more rights.
-            options = ["ADMIN OPTION"] if grant["admin_option"] else []
-            options += [f"INHERIT {not inherits}".upper()] if grant.get("inherit_option", inherits) != inherits else []
-            options += [] if grant.get("set_option", True) else ["SET FALSE"]
-            yield f"GRANT {quoted_name(group)} TO {quoted_name(member)}{' WITH ' if options else ''}{', '.join(options)}"
+            options = {"ADMIN OPTION": is_admin, f"INHERIT {is_inherited}".upper(): is_inherited != inherits, "SET FALSE": not may_set}
+            found[group, member] = tuple([option for option, is_given in options.items() if is_given])
+    return found
 
 
 def _role_options(role: dict[str, Any], password_hash: str) -> Iterator[str]:

@@ -7,6 +7,7 @@ from dsdb.sql.text.names import quoted_name
 
 TABLE, PARTITIONED_TABLE, SEQUENCE, MATERIALIZED_VIEW = "r", "p", "S", "m"
 """Values of `pg_class.relkind`."""
+_VERSION_OF_APPLYING_AS_OWNER = 16
 
 
 class Relation(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +74,20 @@ def columns_of(server: Server) -> dict[int, Columns]:
         if is_stored:
             columns.stored.append(quoted_name(name))
     return found
+
+
+def closed_to_owners(postgres: Server) -> list[str]:
+    """Return the tables that a subscription of PostgreSQL 16 or later could not write as their owners, which it does by default."""
+    if postgres.version < _VERSION_OF_APPLYING_AS_OWNER:
+        return []
+    rights = " AND ".join(
+        f"has_table_privilege(relowner, c.oid, '{each}')" for each in ("SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE")
+    )
+    found = postgres.rows(f"""
+        SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner
+        WHERE relkind IN ('r', 'p') AND {is_users_schema(postgres)} AND NOT rolsuper
+        AND (relrowsecurity AND relforcerowsecurity AND NOT rolbypassrls OR NOT ({rights})) ORDER BY 1, 2""")
+    return [qualified(*row) for row in found]
 
 
 def is_empty(server: Server) -> bool:

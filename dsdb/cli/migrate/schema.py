@@ -13,7 +13,8 @@ from itertools import groupby
 
 from dsdb.cli.migrate.migration import Migration, digest
 from dsdb.cli.migrate.relations import is_users_schema
-from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server
+from dsdb.cli.migrate.servers import DSDB_VERSION, OWN_NAME, MigrationError, Server
+from dsdb.postgres_client.connections import conninfo_of
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.scanner import statement_spans
 
@@ -30,6 +31,8 @@ _RESTRICT = re.compile(r"^\\restrict (\w+)$", re.MULTILINE)
 """A command for psql, which the dump ends with `\\unrestrict` and the same key."""
 _OF_MIGRATION = re.compile(rf"(?:SCHEMA|FUNCTION|TRIGGER) {OWN_NAME}\b")
 _OF_SESSION = re.compile(r"SET |SELECT pg_catalog\.set_config")
+_OF_RIGHTS = re.compile(r"GRANT |REVOKE |ALTER DEFAULT PRIVILEGES |(?:RE)?SET SESSION AUTHORIZATION")
+"""Rights are compared and carried together with the roles."""
 _NAMED_NOT_NULL = re.compile(r""" CONSTRAINT (?:(?:"[^"]*")+|[^\s"]+)(?= NOT NULL)|('[^']*'|"[^"]*")""")
 """The name of a NOT NULL, or else a literal or quoted name."""
 _SHOWN_CHARS_MAX = 160
@@ -37,16 +40,16 @@ _SHOWN_DIFFERENCES_MAX = 10
 
 
 def find_pg_dump(server: Server) -> str:
-    """Return the path of a pg_dump that can read a server.  Raises MigrationError."""
-    hint = f"Install PostgreSQL's client programs, version {server.version} or later, and put them on PATH."
-    program = shutil.which("pg_dump")
-    if program is None:
-        raise MigrationError("pg_dump was not found; it reads the schema", hint=hint)
-    said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False).stdout
-    found = re.search(r"\) (\d+)", said)
-    if found is None or int(found[1]) < server.version:
-        raise MigrationError(f"{program} is too old for {server.name} {server.version}: it is {said.strip() or 'unknown'}", hint=hint)
-    return program
+    """Return the path of the first pg_dump on PATH that can read a server, and dsdb too.  Raises MigrationError."""
+    needed, name = max((server.version, server.name), (DSDB_VERSION, "dsdb, which reports version"))
+    hint = f"Install PostgreSQL's client programs, version {needed} or later, and put them on PATH."
+    too_old = []
+    for program in filter(None, (shutil.which("pg_dump", path=folder) for folder in os.get_exec_path())):
+        said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False).stdout
+        if (found := re.search(r"\) (\d+)", said)) and int(found[1]) >= needed:
+            return program
+        too_old.append(f"{program} is too old for {name} {needed}: it is {said.strip() or 'unknown'}")
+    raise MigrationError(too_old[0] if too_old else "pg_dump was not found; it reads the schema", hint=hint)
 
 
 def dump_schema(server: Server) -> list[str]:
@@ -54,7 +57,10 @@ def dump_schema(server: Server) -> list[str]:
     program = find_pg_dump(server)
     # Other users of the machine can read arguments, but not the environment.
     environment = os.environ | {"PGPASSWORD": server.parameters.get("password", ""), "PGAPPNAME": OWN_NAME}
-    conninfo = server.conninfo(without=("password", "sslpassword", "target_session_attrs"))
+    # pg_dump turns off only the timeouts that it expects of the server's version.
+    timeouts = server.column("SELECT name FROM pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout')")
+    options = " ".join([server.parameters.get("options", os.environ.get("PGOPTIONS", "")), *[f"-c {name}=0" for name in timeouts]])
+    conninfo = conninfo_of(server.conninfo(without=("password", "sslpassword", "target_session_attrs")), options=options.strip())
     done = subprocess.run([program, *_OPTIONS, "--dbname", conninfo], env=environment, capture_output=True, check=False)
     if done.returncode:
         raise MigrationError(f"pg_dump could not read {server}: {server.hidden(done.stderr.decode(errors='replace').strip())}")
@@ -85,7 +91,9 @@ def compare_schemas(migration: Migration, *, accept: bool = False, is_recorded: 
     known = migration.state.known_differences
     is_as_loaded = known is None and schema_digest(dumps[migration.source.name]) == migration.state.loaded_schema
     if not accept and not is_as_loaded:
-        _refuse_new(differences, known or ())
+        # Earlier versions have recorded differences of rights too.
+        rights = {f"{name[0]}{digest(one)}" for name, dump in dumps.items() for one in dump if _OF_RIGHTS.match(one)}
+        _refuse_new(differences, [key for key in known or () if key not in rights])
     if is_recorded and tuple(differences) != known:
         migration.save(known_differences=tuple(differences))
     return dumps[migration.leader.name]
@@ -93,7 +101,7 @@ def compare_schemas(migration: Migration, *, accept: bool = False, is_recorded: 
 
 def differences_of(dumps: Mapping[str, Sequence[str]]) -> dict[str, str]:
     """Describe the statements that only one of two servers has, tables first.  A key is the server's first letter and a digest."""
-    here, there = ({_comparable(one) for one in dump if not _OF_SESSION.match(one)} for dump in dumps.values())
+    here, there = ({_comparable(one) for one in dump if not (_OF_SESSION.match(one) or _OF_RIGHTS.match(one))} for dump in dumps.values())
     found: list[tuple[bool, str, str, str]] = []
     for name, own, others in zip(dumps, (here - there, there - here), (there - here, here - there)):
         by_first_line = {other.partition("\n")[0]: other for other in sorted(others)}

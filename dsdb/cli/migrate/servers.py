@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 
 OWN_NAME = "dsdb_migrate"
 """Begins the names of the sessions, settings and objects of a migration."""
-_SESSION_SETUP = """
-    SET default_transaction_read_only = off; SET search_path = ''; SET row_security = off; SET synchronous_commit = local;
-    SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout')"""
+DSDB_VERSION = 15
+"""The version of PostgreSQL that dsdb reports."""
+_SESSION_SETUP = "SET default_transaction_read_only = off; SET search_path = ''; SET row_security = off; SET synchronous_commit = local"
 _SESSION_OPTIONS = "-c default_transaction_isolation=read\\ committed"
 
 
@@ -96,7 +96,8 @@ class Server:
 
     def another(self, database: str | None = None) -> Server:
         """Return a second session, in this database or in another one."""
-        return Server(conninfo_of(self.conninfo(), **({"dbname": database} if database else {})), is_dsdb=self.is_dsdb)
+        conninfo = conninfo_of(self.conninfo(), **({"dbname": database} if database else {}))
+        return Server(conninfo, is_dsdb=self.is_dsdb, seen_by_peer=self._seen_by_peer)
 
     def connection(self) -> psycopg.Connection[tuple[Any, ...]]:
         """Return the open connection.  Raises ServerError."""

@@ -2,7 +2,6 @@
 
 Invariants:
 - Every step may be repeated, also after it was interrupted.
-- The publication lists its tables.  With FOR ALL TABLES, a new table without a key would refuse its UPDATEs.
 """
 
 import time
@@ -11,7 +10,8 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.cli.migrate.progress import Report, progress
-from dsdb.cli.migrate.relations import Relation, qualified
+from dsdb.cli.migrate.publication import Publication
+from dsdb.cli.migrate.relations import Relation, closed_to_owners
 from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.text.plurals import counted
@@ -56,6 +56,7 @@ class Stream:
 
     def __init__(self, name: str, *, publisher: Server, subscriber: Server) -> None:
         self._name, self._publisher, self._subscriber = name, publisher, subscriber
+        self.publication = Publication(name, publisher=publisher, subscriber=subscriber)
         self._troubled_since: float | None = None
         """When the present series of problems began.  Only progress ends it, because a worker that fails also runs now and then."""
         self._furthest = (0, 0, 0)
@@ -65,7 +66,7 @@ class Stream:
 
     def start(self, tables: Sequence[Relation]) -> None:
         """Begin with a copy of the tables, or go on.  Tables that are new are added and copied."""
-        self._publish(tables)
+        self.publication.cover(tables)
         if not self._is_subscribed():
             self._drop_slot()  # an interrupted CREATE SUBSCRIPTION may have left it
             self._subscribe("")
@@ -76,15 +77,12 @@ class Stream:
 
     def carries(self, tables: Sequence[Relation]) -> bool:
         """Tell whether both the publication and the subscription have exactly some tables."""
-        subscribed = self._subscriber.rows(f"""
-            SELECT nspname, relname FROM pg_subscription s JOIN pg_subscription_rel ON srsubid = s.oid
-            JOIN pg_class c ON c.oid = srrelid JOIN pg_namespace n ON n.oid = relnamespace WHERE subname = '{self._name}'""")
-        return self._published() == {qualified(*row) for row in subscribed} == {table.name for table in tables}
+        return self.publication.tables() == self.publication.subscribed_tables() == {table.name for table in tables}
 
     def prepare(self, tables: Sequence[Relation]) -> None:
         """Create all three parts for tables that are equal already.  Nothing flows until `enable`."""
         self.remove()
-        self._publish(tables)
+        self.publication.cover(tables)
         self._publisher.rows(f"SELECT pg_create_logical_replication_slot('{self._name}', 'pgoutput')")
         self._subscribe(f" WITH (create_slot = false, slot_name = '{self._name}', copy_data = false, enabled = false)")
 
@@ -100,6 +98,8 @@ class Stream:
 
     def enable(self) -> None:
         """Let changes flow, also after an error has stopped them."""
+        if closed_to_owners(self._subscriber):
+            self._subscriber.rows(f"ALTER SUBSCRIPTION {self._name} SET (run_as_owner = true)")  # as the owner of the subscription
         self._subscriber.rows(f"ALTER SUBSCRIPTION {self._name} ENABLE")
 
     def remove(self) -> None:
@@ -120,20 +120,6 @@ class Stream:
 
     def _is_subscribed(self) -> bool:
         return bool(self._subscriber.rows(f"SELECT 1 FROM pg_subscription WHERE subname = '{self._name}'"))
-
-    def _publish(self, tables: Sequence[Relation]) -> None:
-        """Make the publication list some tables."""
-        publisher, names = self._publisher, [table.name for table in tables]
-        if not publisher.rows(f"SELECT 1 FROM pg_publication WHERE pubname = '{self._name}'"):
-            publisher.rows(f"CREATE PUBLICATION {self._name}{' FOR TABLE ' if names else ''}{', '.join(names)}")
-        elif (listed := self._published()) != set(names):
-            change = f"SET TABLE {', '.join(names)}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
-            publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
-
-    def _published(self) -> set[str]:
-        """Return the names of the publication's tables."""
-        query = f"SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = '{self._name}'"
-        return {qualified(*row) for row in self._publisher.rows(query)}
 
     def _subscribe(self, options: str) -> None:
         conninfo = quoted_text(self._publisher.conninfo_for_peer())

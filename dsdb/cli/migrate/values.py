@@ -1,4 +1,4 @@
-"""Finds values that dsdb cannot hold: it scans each table of the source once for its extremes, and tries to store those."""
+"""Finds values that dsdb would not take: the extremes of each table, which the check tries to store, and rows that violate a CHECK."""
 
 from collections.abc import Iterator, Sequence
 
@@ -6,7 +6,7 @@ import msgspec
 
 from dsdb.cli.migrate.progress import progress
 from dsdb.cli.migrate.relations import Relation
-from dsdb.cli.migrate.servers import Server
+from dsdb.cli.migrate.servers import Server, ServerError
 from dsdb.sql.text.names import quoted_name
 
 _RANGE = ("min({0})", "max({0})")
@@ -27,6 +27,16 @@ _COLUMNS = """
         UNION ALL SELECT attname, typbasetype, typtypmod FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
     SELECT attname, typname, format_type(type, modifier), typlen < 0 FROM typed JOIN pg_type t ON t.oid = type
     WHERE typtype <> 'd' ORDER BY 1"""
+_DOUBTFUL_CHECKS = """
+    WITH RECURSIVE typed AS (
+        SELECT attrelid, attname, atttypid AS type FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE typtype = 'd'
+        UNION ALL SELECT attrelid, attname, typbasetype FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+    SELECT coalesce(attrelid, conrelid), attname, quote_ident(conname), convalidated, condition
+    FROM pg_constraint c LEFT JOIN typed ON type = contypid, pg_get_expr(conbin, conrelid) condition
+    WHERE contype = 'c' AND (NOT convalidated OR condition ~* 'now\\(|current_|localtime|_timestamp\\(|\\mage\\('
+        OR EXISTS (SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND refclassid = 'pg_proc'::regclass))
+    ORDER BY 1, 3"""
+"""The checks of tables and of their columns' domains that stored rows may violate: NOT VALID, or with the time or a user's function."""
 
 
 class Sample(msgspec.Struct, frozen=True):
@@ -43,6 +53,36 @@ class Extremes(msgspec.Struct, frozen=True):
     table: str
     row_bytes: int
     samples: list[Sample]
+
+
+class Violation(msgspec.Struct, frozen=True):
+    """A CHECK that stored rows do not pass.  query: finds them; error: set if the condition fails for one."""
+
+    table: str
+    constraint: str
+    is_validated: bool
+    query: str
+    error: str = ""
+
+
+def find_violations(source: Server, tables: Sequence[Relation]) -> Iterator[Violation]:
+    """Scan the tables for rows that could not be stored again."""
+    names = {table.oid: table.name for table in tables}
+    for oid, column, constraint, is_validated, condition in source.rows(_DOUBTFUL_CHECKS):
+        if oid not in names:
+            continue
+        rows = f"ONLY {names[oid]}" if column is None else f"(SELECT {quoted_name(column)} AS value FROM ONLY {names[oid]}) AS rows"
+        found = Violation(names[oid], constraint, is_validated, f"SELECT * FROM {rows} WHERE NOT ({condition})")
+        try:
+            with source.transaction(is_trial=True):
+                source.rows("SET TRANSACTION READ ONLY; SET LOCAL search_path TO DEFAULT")
+                is_violated = source.value(f"SELECT EXISTS ({found.query})")
+        except ServerError as error:
+            if error.is_lost:
+                raise
+            found, is_violated = msgspec.structs.replace(found, error=error.reason), True
+        if is_violated:
+            yield found
 
 
 def scan_extremes(source: Server, tables: Sequence[Relation]) -> Iterator[Extremes]:

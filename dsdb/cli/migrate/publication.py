@@ -1,0 +1,112 @@
+"""Decides what the publication of a stream lists, so that it has some tables and their future partitions.
+
+A partitioned table is listed as a whole if it has a primary key, which gives each new partition a replica identity.
+- dsdb's subscription gets the changes of each partition under its own name, and copies a new one at its first change.
+- PostgreSQL's would ignore a table that it does not know.  So it gets them under the name of the partitioned table, and routes them.
+
+Invariants:
+- The publication never makes a statement fail at the publisher.  With FOR ALL TABLES, a new table without a key would refuse its UPDATEs.
+- PostgreSQL knows a row by one name for as long as its table stays published.  It would lose the changes that come under another.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+
+from dsdb.cli.migrate.relations import TABLE, Relation, qualified
+from dsdb.cli.migrate.servers import Server
+
+_VERSION_OF_PARTITIONED_TABLES = 13
+VERSION_OF_GENERATED_COLUMNS = 18
+"""From this version on, PostgreSQL refuses UPDATE and DELETE unless it publishes the generated columns of the replica identity."""
+_GENERATED = "publish_generated_columns = stored"
+_VIA_ROOT = "publish_via_partition_root"
+
+
+class Publication:
+    """The publication of one stream."""
+
+    def __init__(self, name: str, *, publisher: Server, subscriber: Server) -> None:
+        self._name, self._publisher, self._subscriber = name, publisher, subscriber
+
+    def cover(self, tables: Sequence[Relation]) -> None:
+        """Create or change the publication, so that it has exactly some tables."""
+        publisher, wanted = self._publisher, {table.name for table in tables}
+        roots = _keyed_roots(publisher) if min(publisher.version, self._subscriber.version) >= _VERSION_OF_PARTITIONED_TABLES else {}
+        with publisher.transaction():
+            if not publisher.rows(f"SELECT 1 FROM pg_publication WHERE pubname = '{self._name}'"):
+                publisher.rows(f"CREATE PUBLICATION {self._name}{f' WITH ({_VIA_ROOT})' if publisher.is_dsdb and roots else ''}")
+            if publisher.version >= VERSION_OF_GENERATED_COLUMNS:
+                publisher.rows(f"ALTER PUBLICATION {self._name} SET ({_GENERATED})")
+            listed = self._listed()
+            names = self._to_list(wanted, roots, listed)
+            if names != listed:
+                change = f"SET TABLE {', '.join(sorted(names))}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
+                publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
+
+    def _to_list(self, wanted: set[str], roots: dict[str, set[str]], listed: Collection[str]) -> set[str]:
+        whole = {root for root, leaves in roots.items() if leaves <= wanted}
+        if not self._publisher.is_dsdb:
+            return wanted | whole  # a partition that is also listed by itself stays published after DETACH
+        if not self._is_via_root():
+            return wanted
+        kept = {root: leaves for root, leaves in _leaves(self._publisher).items() if root in listed and leaves & wanted}
+        kept |= {root: roots[root] for root in whole if not any(name in listed for name in roots[root])}
+        return wanted.difference(*kept.values()) | kept.keys()
+
+    def tables(self) -> set[str]:
+        """Return the names of the published tables that store rows."""
+        return _stored_in(self._publisher, self._listed())
+
+    def subscribed_tables(self) -> set[str]:
+        """Return the names of the tables that store rows, and that the subscription fills."""
+        found = self._subscriber.rows(f"""
+            SELECT nspname, relname FROM pg_subscription s JOIN pg_subscription_rel ON srsubid = s.oid
+            JOIN pg_class c ON c.oid = srrelid JOIN pg_namespace n ON n.oid = relnamespace WHERE subname = '{self._name}'""")
+        return _stored_in(self._subscriber, [qualified(*row) for row in found])
+
+    def copied_with(self, name: str) -> set[str]:
+        """Return the tables that the subscription can only copy together with one, itself included."""
+        listed = self._listed() if self._is_via_root() else ()
+        return {name}.union(*[leaves for root, leaves in _leaves(self._publisher).items() if root in listed and name in leaves])
+
+    def _is_via_root(self) -> bool:
+        publisher = self._publisher
+        return publisher.is_dsdb and bool(publisher.value(f"SELECT pubviaroot FROM pg_publication WHERE pubname = '{self._name}'"))
+
+    def _listed(self) -> set[str]:
+        found = self._publisher.rows(f"""
+            SELECT nspname, relname FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid
+            JOIN pg_class c ON c.oid = prrelid JOIN pg_namespace n ON n.oid = relnamespace WHERE pubname = '{self._name}'""")
+        return {qualified(*row) for row in found}
+
+
+def _leaves(server: Server) -> dict[str, set[str]]:
+    """Return the logged partitions that store the rows of each partitioned table, at all levels."""
+    found = server.rows("""
+        SELECT c.oid, nspname, relname, relkind::text, relpersistence = 'p', inhparent
+        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace LEFT JOIN pg_inherits ON inhrelid = c.oid
+        WHERE relkind = 'p' OR relkind = 'r' AND relispartition""")
+    names, parents = {row[0]: qualified(row[1], row[2]) for row in found}, {row[0]: row[5] for row in found}
+    leaves: dict[str, set[str]] = {names[oid]: set() for oid, _, _, kind, _, _ in found if kind != TABLE}
+    for oid, _, _, kind, is_logged, parent in found:
+        above = parent if kind == TABLE and is_logged else None
+        while above in names:
+            leaves[names[above]].add(names[oid])
+            above = parents[above]
+    return leaves
+
+
+def _keyed_roots(server: Server) -> dict[str, set[str]]:
+    """Return the `_leaves` of the topmost partitioned tables that have partitions, and a primary key as their replica identity."""
+    found = server.rows("""
+        SELECT c.oid, nspname, relname, inhparent FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        JOIN pg_index ON indrelid = c.oid LEFT JOIN pg_inherits ON inhrelid = c.oid
+        WHERE relkind = 'p' AND relreplident IN ('d', 'f') AND indisprimary AND indimmediate AND indisvalid""")
+    keyed, leaves = {row[0] for row in found}, _leaves(server) if found else {}
+    names = [qualified(schema, name) for _, schema, name, parent in found if parent not in keyed]
+    return {name: leaves[name] for name in names if leaves.get(name)}
+
+
+def _stored_in(server: Server, names: Iterable[str]) -> set[str]:
+    """Replace each partitioned table by its partitions."""
+    leaves = _leaves(server)
+    return {leaf for name in names for leaf in leaves.get(name, (name,))}
