@@ -26,7 +26,7 @@ import trio
 
 from dsdb.protocol.postgres.replication_commands import StartReplication
 from dsdb.publishing.relations import Relation, ValueForms
-from dsdb.publishing.rewrites import differences, is_filled
+from dsdb.publishing.rewrites import differences, index_rows, is_filled
 from dsdb.publishing.sorted_changes import Kind, SortedChanges, change_of, row_change
 from dsdb.publishing.sources import Source, sources_of
 from dsdb.publishing.transactions import Messages, Tables, TransactionEncoder
@@ -227,6 +227,7 @@ class CommitStream:
                 elif first.rows_id == table.rows_id and table.table_id not in ended and not is_filled(first, table):
                     stored.append(table)
             await self._read_rows(changes, _spans_of(stored), ts, part)
+            await self._read_truncated(changes, relations.sources.values(), last, ts, part)
             if emptied := {table_id: each.shown.table_id for table_id, each in relations.sources.items() if _is_emptied(each, last)}:
                 changes.add(change_of(ts, Kind.TRUNCATE, part=part))
             parts.append(Tables(relations, list(emptied), any(_has_restarted(each, last, catalog) for each in emptied.values())))
@@ -234,6 +235,13 @@ class CommitStream:
                 ended[cut.table_id] = (catalog.table_by_id(cut.table_id), cut.copy_id if cut.is_followed else 0)
             last = catalog
         return parts
+
+    async def _read_truncated(self, changes: SortedChanges, sources: Iterable[Source], last: Catalog, ts: Timestamp, part: int) -> None:
+        """Add the deletes that stand for the TRUNCATE of partitions.  A Truncate message could only name their root."""
+        for source in sources:
+            if source.deletes_truncated and (was := _before_truncation(source, last)) is not None and not _is_emptied(source, last):
+                async for _, value in index_rows(was, partial(self._services.begin, read_ts=ts), was.rows_id):
+                    changes.add(row_change(ts, was.table_id, value, None, part))
 
     def _at_cut(self, cut: Cut, last: Catalog, database: str) -> tuple[Catalog, "_Relations"]:
         """Return the catalogue at a cut, with its table and those that have changed since the last one."""
@@ -299,12 +307,17 @@ def _spans_of(tables: Iterable[TableDescriptor]) -> list[Span]:
     return sorted([prefix_span(index_prefix(each.database_id, each.table_id, each.primary.index_id)) for each in tables])
 
 
+def _before_truncation(source: Source, old: Catalog) -> TableDescriptor | None:
+    """Return a table as an older catalogue has it, if a published TRUNCATE has emptied it since."""
+    table, was = source.table, old.table_by_id(source.table.table_id)
+    return None if was is None or was.rows_id == table.rows_id or is_rewritten(was, table) or "truncate" not in source.filters else was
+
+
 def _is_emptied(source: Source, old: Catalog) -> bool:
     """Tell whether a published TRUNCATE has emptied a table, and has also named the table as which it is shown."""
-    table, key, was = source.table, source.shown.partition_key, old.table_by_id(source.table.table_id)
-    if was is None or was.rows_id == table.rows_id or is_rewritten(was, table) or "truncate" not in source.filters:
+    if _before_truncation(source, old) is None:
         return False
-    root = old.table_by_id(source.shown.table_id)
+    key, root = source.shown.partition_key, old.table_by_id(source.shown.table_id)
     return key is None or key.truncations > (0 if root is None or root.partition_key is None else root.partition_key.truncations)
 
 

@@ -28,7 +28,7 @@ def is_filled(old: TableDescriptor, new: TableDescriptor) -> bool:
 
 async def differences(table: TableDescriptor, copy_id: int, reader: Reader) -> AsyncIterator[tuple[bytes | None, bytes | None]]:
     """Yield the old and the new value of each row in which a table differs from a copy, or from none if that is 0.  Raises PortError."""
-    rows, decode = partial(_rows, table, reader), rows_of(table).decode
+    rows, decode = partial(index_rows, table, reader), rows_of(table).decode
     async with aclosing(rows(copy_id)) as olds, aclosing(rows(table.rows_id)) as news:
         old, new = await anext(olds, None), await anext(news, None)
         while heads := [each[0] for each in (old, new) if each is not None]:
@@ -42,7 +42,8 @@ async def differences(table: TableDescriptor, copy_id: int, reader: Reader) -> A
                 yield before, after
 
 
-async def _rows(table: TableDescriptor, reader: Reader, index_id: int) -> AsyncGenerator[tuple[bytes, bytes], None]:
+async def index_rows(table: TableDescriptor, reader: Reader, index_id: int) -> AsyncGenerator[tuple[bytes, bytes], None]:
+    """Yield the keys and values of a primary index that a table has or has had; none for the id 0.  Raises PortError."""
     if index_id:
         async for page in stored_pages(index_prefix(table.database_id, table.table_id, index_id), reader):
             for row in page:

@@ -25,6 +25,8 @@ class Source(NamedTuple):
     """For each published command, stored texts of which a row must satisfy one; none if all rows are published."""
     is_local_only: bool
     """Whether transactions that a subscription has applied are left out."""
+    deletes_truncated: bool
+    """Whether a TRUNCATE that has not named `shown` is sent as deletes."""
 
     @property
     def is_whole(self) -> bool:
@@ -55,4 +57,5 @@ def _source(table: TableDescriptor, found: Sequence[tuple[PublicationDescriptor,
         if any(command in each.commands for each, _ in found):
             texts = [row_filter(published.listed, shown) for each, published in deciding if command in each.commands]
             filters[command] = () if None in texts else tuple(filter(None, texts))
-    return Source(table, shown, schema_name(catalog, shown), lists.pop(), filters, all(each.is_local_only for each, _ in found))
+    is_local_only, deletes_truncated = all(each.is_local_only for each, _ in found), any(each.deletes_truncated for each, _ in found)
+    return Source(table, shown, schema_name(catalog, shown), lists.pop(), filters, is_local_only, deletes_truncated)

@@ -12,13 +12,15 @@ Invariants:
 from collections.abc import Collection, Iterable, Sequence
 
 from dsdb.cli.migrate.relations import TABLE, Relation, qualified
-from dsdb.cli.migrate.servers import Server
+from dsdb.cli.migrate.servers import Server, ServerError
 
 _VERSION_OF_PARTITIONED_TABLES = 13
-VERSION_OF_GENERATED_COLUMNS = 18
+_VERSION_OF_GENERATED_COLUMNS = 18
 """From this version on, PostgreSQL refuses UPDATE and DELETE unless it publishes the generated columns of the replica identity."""
 _GENERATED = "publish_generated_columns = stored"
-_VIA_ROOT = "publish_via_partition_root"
+_VIA_ROOT = "publish_via_partition_root, truncate_as_delete"
+_OF_OLDER_NODES = ("42601", "0A000")
+"""A node of release 0.4 does not know the second option, and a newer one refuses it while such a node runs."""
 
 
 class Publication:
@@ -31,16 +33,22 @@ class Publication:
         """Create or change the publication, so that it has exactly some tables."""
         publisher, wanted = self._publisher, {table.name for table in tables}
         roots = _keyed_roots(publisher) if min(publisher.version, self._subscriber.version) >= _VERSION_OF_PARTITIONED_TABLES else {}
-        with publisher.transaction():
-            if not publisher.rows(f"SELECT 1 FROM pg_publication WHERE pubname = '{self._name}'"):
-                publisher.rows(f"CREATE PUBLICATION {self._name}{f' WITH ({_VIA_ROOT})' if publisher.is_dsdb and roots else ''}")
-            if publisher.version >= VERSION_OF_GENERATED_COLUMNS:
-                publisher.rows(f"ALTER PUBLICATION {self._name} SET ({_GENERATED})")
-            listed = self._listed()
-            names = self._to_list(wanted, roots, listed)
-            if names != listed:
-                change = f"SET TABLE {', '.join(sorted(names))}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
-                publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
+        if not publisher.rows(f"SELECT 1 FROM pg_publication WHERE pubname = '{self._name}'"):
+            self._create(is_via_root=publisher.is_dsdb and bool(roots))
+        if publisher.version >= _VERSION_OF_GENERATED_COLUMNS:
+            publisher.rows(f"ALTER PUBLICATION {self._name} SET ({_GENERATED})")
+        listed = self._listed()
+        if (names := self._to_list(wanted, roots, listed)) != listed:
+            change = f"SET TABLE {', '.join(sorted(names))}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
+            publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
+
+    def _create(self, *, is_via_root: bool) -> None:
+        try:
+            self._publisher.rows(f"CREATE PUBLICATION {self._name}{f' WITH ({_VIA_ROOT})' if is_via_root else ''}")
+        except ServerError as error:
+            if not is_via_root or error.sqlstate not in _OF_OLDER_NODES:
+                raise
+            self._create(is_via_root=False)
 
     def _to_list(self, wanted: set[str], roots: dict[str, set[str]], listed: Collection[str]) -> set[str]:
         whole = {root for root, leaves in roots.items() if leaves <= wanted}

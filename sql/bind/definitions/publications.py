@@ -42,6 +42,8 @@ def with_options(publication: PublicationDescriptor, options: Mapping[str, str])
             publication = msgspec.structs.replace(publication, commands=tuple([command for command in COMMANDS if command in words]))
         elif name == "publish_via_partition_root":
             publication = msgspec.structs.replace(publication, is_via_root=switch_of(name, value))
+        elif name == "truncate_as_delete":
+            publication = msgspec.structs.replace(publication, deletes_truncated=switch_of(name, value))
         elif name == "origin":
             if value.lower() not in ("any", "none"):
                 raise InvalidParameterError(f'unrecognized origin value: "{value}"', hint="Write any or none.")

@@ -55,6 +55,8 @@ class PublicationDescriptor(Member, frozen=True, kw_only=True, dict=True):
     """Whether the changes of partitions are sent as those of their topmost published table."""
     is_local_only: bool = False
     """Whether it leaves out the transactions that a subscription has applied: `origin = none`."""
+    deletes_truncated: bool = False
+    """Whether the TRUNCATE of a partition that is sent as its root arrives as deletes.  Otherwise it is left out, as in PostgreSQL."""
 
     @cached_property
     def listed(self) -> Mapping[int, ListedTable]:

@@ -54,6 +54,7 @@ class Publication(MemberObject[PublicationDescriptor]):
         """Return CREATE PUBLICATION."""
         held, options = self.held, [f"publish = '{', '.join(self.held.commands)}'"]
         options += ["publish_via_partition_root = true"] * held.is_via_root + ["origin = none"] * held.is_local_only
+        options += ["truncate_as_delete = true"] * held.deletes_truncated
         parts = [*[PublicationTable(self, each) for each in held.tables], *[PublicationSchema(self, each) for each in held.schemas]]
         objects = "ALL TABLES" if held.has_all_tables else ", ".join(sorted([each.written() for each in parts]))
         return f"CREATE {self.written()}{objects and f' FOR {objects}'} WITH ({', '.join(options)})"
