@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
 
+import openpyxl
 import polars
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -294,3 +295,98 @@ def test_a_date_format_does_not_turn_prices_into_dates(connection: Connection, t
     read = f"SELECT * FROM read_csv('{tmp_path}/prices.csv', date_format = 'DD.MM.YYYY'%s)"
     assert [column[1].name for column in connection.execute(read % "").description or ()] == ["DATE", "DECIMAL", "TEXT"]
     assert [column[1].name for column in connection.execute(read % ", decimal = ','").description or ()][2] == "DECIMAL"
+
+
+def created(connection: Connection, path: Path, *options: str) -> tuple[list[str], list[tuple[object, ...]], list[str]]:
+    """Return the names, rows and warnings of a file that is read without a table."""
+    connection.notices.clear()
+    cursor = connection.execute(f"SELECT * FROM read_{path.suffix[1:]}('{path}'{''.join(options)})")
+    return [column[0] for column in cursor.description], cursor.fetchall(), list(connection.notices)
+
+
+@pytest.mark.parametrize(
+    ("text", "names"),
+    [
+        ("item,price,\npen,$2,\nink,$5,sold\npad,$3,\n", "item price column3"),
+        ("item,price,\nink,free,sold\npad,3,\ncup,4,\n", "item price column3"),
+        ("name,city,\nann,oslo,new\nbob,rome,old\neve,bern,\n", "name city column3"),
+        ("Date,,Amount,Text\n01/02/2024,*,-3.50,Coffee\n01/03/2024,*,9.00,Pay\n", "Date column2 Amount Text"),
+        ("a,b,c,,\n" + "1,2,3,,\n" * 500 + "1,2,3,,late\n", "a b c column5"),
+    ],
+    ids=range(5),
+)
+def test_a_column_without_a_name_gets_one(connection: Connection, tmp_path: Path, small_pieces: None, text: str, names: str) -> None:
+    (path := tmp_path / "x.csv").write_text(text)
+    found, rows, warnings = created(connection, path)
+    assert (found, len(rows)) == (names.split(), text.count("\n") - 1)
+    assert sum("has no name in the header" in warning for warning in warnings) == 1
+    url = str(tmp_path / "store")
+    for options in (["--create"], []):
+        done = CliRunner().invoke(main, ["import", "t", str(path), "--url", url, *options])
+        assert done.exit_code == 0, done.output
+    with dsdb.connect(url) as other:
+        assert sorted(map(repr, other.execute("SELECT * FROM t"))) == sorted(map(repr, rows * 2))
+
+
+@pytest.mark.parametrize(
+    ("text", "skip"),
+    [
+        ("Sales,,\nitem,price,note\npen,2,x\n", 1),
+        ("Account,Savings,\nday,text,amount\n2024-01-01,pay,5\n", 1),
+        ("Account,12\nOwner,Ann\n\nday,text,amount\n2024-01-01,pay,5\n2024-01-02,tea,1\n", 3),
+        ("item,,\npen,$2,\nink,$5,sold\npad,$3,\n", None),
+        ("item,,\npen,2,\nink,free,sold\npad,3,\n", None),
+        ("day,text\n01/02/2024,tea,$3\n01/03/2024,pay,$9\n", None),
+    ],
+)
+def test_no_hint_skips_a_row_of_data(connection: Connection, tmp_path: Path, text: str, skip: int | None) -> None:
+    (path := tmp_path / "x.csv").write_text(text)
+    with pytest.raises(dsdb.DataError, match="is no header") as caught:
+        created(connection, path)
+    assert caught.value.hint.startswith("Name all columns" if skip is None else f"Give SKIP {skip} ")
+
+
+@pytest.mark.parametrize("rows", ["1;2;3\n", "1;2;3,\n4;5;6,\n", "1;2;3,5\n4;5;6,5\n", ""])
+def test_a_comma_that_only_ends_the_header_is_no_delimiter(connection: Connection, tmp_path: Path, rows: str) -> None:
+    (path := tmp_path / "x.csv").write_text("a;b;c,\n" + rows)
+    assert created(connection, path)[0] == ["a", "b", "c,"]
+
+
+def test_a_header_in_another_encoding_is_refused_like_a_row(connection: Connection, tmp_path: Path) -> None:
+    (path := tmp_path / "x.csv").write_bytes(b"Stra\xdfe,n\na,1\n")
+    with pytest.raises(dsdb.DataError, match=r"line 1: no UTF-8: Stra\\xdfe") as caught:
+        created(connection, path)
+    assert "ENCODING" in caught.value.hint
+    assert created(connection, path, ", encoding => 'latin1'")[0] == ["Straße", "n"]
+
+
+@pytest.mark.parametrize(
+    ("values", "words"),
+    [
+        ((r"\N", r"\N", "5"), "NULL (--null)"),
+        (("NULL", "NULL", "2024-01-31"), "NULL (--null)"),
+        ((r"\N", "ann"), "NULL (--null)"),
+        (("none", "some"), None),
+        (("2023.05.06.", "2023.11.30."), "DATE_FORMAT"),
+        (("6. 5. 2023", "30. 11. 2023"), "DATE_FORMAT"),
+        (("01:00:00", "25:30:00"), "is a duration"),
+        (("9:30 AM", "10:15 PM"), "TIME or INTERVAL"),
+    ],
+)
+def test_a_warning_says_why_a_column_is_text(connection: Connection, tmp_path: Path, values: tuple[str, ...], words: str | None) -> None:
+    (path := tmp_path / "x.csv").write_text("k,v\n" + "".join(f"a,{value}\n" for value in values))
+    assert [words in warning for warning in created(connection, path)[2]] == [True] * (words is not None)
+
+
+def test_dates_may_end_in_a_point(connection: Connection, tmp_path: Path) -> None:
+    (path := tmp_path / "x.csv").write_text("v\n2023.05.06.\n2023. 5. 7.\n")
+    assert created(connection, path, ", date_format => 'YMD'")[1] == [(datetime.date(2023, 5, 6),), (datetime.date(2023, 5, 7),)]
+
+
+def test_durations_in_a_workbook_get_a_warning(connection: Connection, tmp_path: Path) -> None:
+    workbook = openpyxl.Workbook()
+    for row in (["took"], [datetime.timedelta(hours=2)], [datetime.timedelta(hours=30)]):
+        workbook.active.append(row)
+    workbook.save(path := tmp_path / "x.xlsx")
+    (warning,) = created(connection, path)[2]
+    assert "'30:00:00' is a duration" in warning

@@ -4,6 +4,7 @@ Invariants:
 - Ambiguous files are not guessed.  If several delimiters fit, a comma is chosen only if there is a header; otherwise the user must give
   DELIMITER.
 - Given options always apply, whatever the rows look like.
+- No hint suggests skipping a line that looks like a row of the data.
 """
 
 import contextlib
@@ -26,6 +27,8 @@ _EXCEL_LINE = re.compile(rb'"?sep=(.)"?\r?\n', re.IGNORECASE)
 """A first line that tells Excel the delimiter."""
 _DECIMAL_COMMA = re.compile(rb"[+-]?\d+,\d+")
 _NUMBER = re.compile(r"[+-]?\d+([.,]\d+)?")
+_VALUE = re.compile(r"\W*\d")
+"""The beginning of a number, an amount or a date, which few names have."""
 _YEAR = re.compile(r"(?:19|20)\d\d")
 
 
@@ -34,6 +37,7 @@ class CsvLayout(msgspec.Struct, frozen=True, kw_only=True):
 
     names: names in the header, () if there is none.  line: line number of the header.  width: number of columns.
     begin: number of bytes before the first row of data.
+    undecoded: a name of the header that is not UTF-8.
     surplus: how many more fields each row of data has, which are empty; negative if the header has empty ones that the rows lack.
     """
 
@@ -43,6 +47,7 @@ class CsvLayout(msgspec.Struct, frozen=True, kw_only=True):
     begin: int
     line: int = 1
     surplus: int = 0
+    undecoded: bytes | None = None
 
 
 def layout_of(name: str, data: bytes, options: FileOptions, known: Sequence[str] = (), width: int = 0) -> CsvLayout:
@@ -74,7 +79,9 @@ def layout_of(name: str, data: bytes, options: FileOptions, known: Sequence[str]
     if not (options.ignores_extra and {one.lower() for one in known} & {one.lower() for one in rows[0].names}):
         _check_header(name, _cut(rows) if surplus else rows, known)
     header = rows[0]
-    return CsvLayout(form=form, names=tuple(header.names), width=len(header.fields), begin=header.end, line=header.line, surplus=surplus)
+    names = tuple(header.names)
+    undecoded = next((field.text for field in header.fields if field.text.decode(errors="replace").encode() != field.text), None)
+    return CsvLayout(form=form, names=names, width=len(names), begin=header.end, line=header.line, surplus=surplus, undecoded=undecoded)
 
 
 def _without_rows(name: str, data: bytes, begin: int, form: CsvForm, width: int) -> CsvLayout:
@@ -165,6 +172,7 @@ def _delimiter(name: str, data: bytes, begin: int, form: CsvForm, options: FileO
         return form.delimiter
     folded = {one.lower() for one in known}
     fitting, best, rows_best = [], form.delimiter, 0
+    ending = []
     for delimiter in dict.fromkeys((form.delimiter, *_CANDIDATES)):
         rows = first_rows(data, begin, msgspec.structs.replace(form, delimiter=delimiter))
         if not rows:
@@ -172,6 +180,9 @@ def _delimiter(name: str, data: bytes, begin: int, form: CsvForm, options: FileO
         names = [one.lower() for one in rows[0].names]
         if options.header and folded.issuperset(names):
             return delimiter
+        if options.header and len(names) > 1 and len(_without_end(names)) == 1:
+            # It only ends the header, as the comma in `a;b;c,` does.  So it counts only if no other delimiter divides the names.
+            ending.append(delimiter)
         if options.header and _surplus_below(rows) and len(_cut(rows)[0].fields) > 1:
             rows = _cut(rows)
         [(common, count)] = Counter(len(row.fields) for row in rows).most_common(1)
@@ -179,6 +190,7 @@ def _delimiter(name: str, data: bytes, begin: int, form: CsvForm, options: FileO
             fitting.append(delimiter)
         if common > 1 and count > rows_best:
             best, rows_best = delimiter, count
+    fitting = [one for one in fitting if one not in ending] or fitting
     if len(fitting) < 2:
         return fitting[0] if fitting else best
     if form.delimiter not in fitting or (not options.header and _has_decimal_commas(data, begin, form)):
@@ -199,36 +211,57 @@ def _check_header(name: str, rows: Sequence[Row], known: Sequence[str]) -> None:
     """Raise DataError if the first row is not a header, but a title, a group of columns, or data."""
     first, names = rows[0], rows[0].names
     folded = {one.lower() for one in known}
-    below = next((row for row in rows[1:_TITLE_ROWS_MAX] if _is_header(row, folded)), None)
     where = f"{name}, line {first.line}"
     shown = ", ".join(names)[:80]
     if known:
+        below = next((row for row in rows[1:_TITLE_ROWS_MAX] if folded.issuperset(one.lower() for one in row.names)), None)
         if below is not None and not folded.issuperset(one.lower() for one in names if one):
             raise _no_header(where, f"{shown!r} is no header of the table, but line {below.line} is", below.line - 1)
         return
     width = Counter(len(row.fields) for row in rows[1:] or rows).most_common(1)[0][0]
-    is_narrow = width > len(names)
-    named = _without_end(names)
+    is_narrow, named = width > len(names), _without_end(names)
     if is_narrow or "" in named[1:] or any(field.text.strip() for row in rows for field in row.fields[len(named) : len(names)]):
-        what = f"{counted(len(names), 'field')}, and {width} below" if is_narrow else "some columns have no name"
-        error = _no_header(where, f"{shown!r} is no header: {what}", None if below is None else below.line - 1)
-        error.hint = f"{error.hint} DELIMITER ',' if there is one column." if len(names) == 1 else error.hint
-        raise error
+        # A title leaves most columns without a name.  Otherwise the row is the header, unless a better one follows.
+        is_title = 2 * sum(map(bool, names)) <= max(width, 3)
+        below = _header_below(rows, width, is_title=is_title)
+        if is_narrow or is_title or below is not None:
+            what = f"{counted(len(names), 'field')}, and {width} below" if is_narrow else "some columns have no name"
+            error = _no_header(where, f"{shown!r} is no header: {what}", None if below is None else below.line - 1)
+            error.hint = f"{error.hint} DELIMITER ',' if there is one column." if len(names) == 1 else error.hint
+            raise error
     if _are_data(names):
         hint = "Give HEADER false (--no-header) if rows begin there, else name the columns by letters."
         raise DataError(f"{where}: {shown!r} looks like a row, and not like a header", sqlstate="22P04", hint=hint)
 
 
 def _no_header(where: str, what: str, skip: int | None) -> DataError:
-    hint = "Give SKIP (--skip): the number of lines above the header." if skip is None else f"Give SKIP {skip} (--skip {skip})."
+    hint = "Name all columns in the header, or give SKIP (--skip): the number of lines above it."
+    hint = hint if skip is None else f"Give SKIP {skip} (--skip {skip})."
     return DataError(f"{where}: {what}", sqlstate="22P04", hint=f"{hint} HEADER false (--no-header) if there is none.")
 
 
-def _is_header(row: Row, known: set[str]) -> bool:
-    names = [one.lower() for one in row.names]
-    if known:
-        return known.issuperset(names)
-    return len(names) > 1 and "" not in names and len(set(names)) == len(names) and not any(map(_NUMBER.fullmatch, names))
+def _header_below(rows: Sequence[Row], width: int, *, is_title: bool) -> Row | None:
+    """Return a later row that is likely to be the header.  width: of most rows.  is_title: the first row is unlikely to be."""
+    for place, row in enumerate(rows[1:_TITLE_ROWS_MAX], start=1):
+        names, data = _without_end(row.names), [_kinds(each) for each in rows[place + 1 :]]
+        is_complete = len(row.fields) >= width and len(names) > 1 and "" not in names[1:] and len(set(names)) == len(names)
+        if not is_complete or any(map(_is_value, names)) or not data:
+            continue
+        if any(_kinds(above) in data for above in rows[1:place]):
+            return None
+        with_values = {at for kinds in data for at, kind in enumerate(kinds) if kind == "value"}
+        named = {at for at, one in enumerate(rows[0].names) if one}
+        if is_title or len(with_values) > 1 or with_values - named:
+            return row
+    return None
+
+
+def _kinds(row: Row) -> list[str]:
+    return ["value" if _is_value(text) else "word" if text else "" for text in row.names]
+
+
+def _is_value(text: str) -> bool:
+    return _VALUE.match(text) is not None and _YEAR.fullmatch(text) is None
 
 
 def _without_end(names: list[str]) -> list[str]:

@@ -24,6 +24,11 @@ _SIGN = "[./-]"
 _ISO = r"^\d{4}-\d\d-\d\d"
 _TWO_DIGITS = ((rf"^\s*(\d)({_SIGN})", r"0\1\2"), (rf"^(\d\d{_SIGN})(\d)({_SIGN})", r"\10\2\3"))
 _YEAR_BEHIND = ((rf"^(\d\d{_SIGN}\d\d{_SIGN})([0-6]\d)(\D|$)", r"\120\2\3"), (rf"^(\d\d{_SIGN}\d\d{_SIGN})([7-9]\d)(\D|$)", r"\119\2\3"))
+_WITH_POINTS = (
+    (r"^\s*(\d+)\. (\d+)\. (\d)", r"\1.\2.\3"),
+    (r"^\s*(\d+\.\d+\.\d+)\.( |$)", r"\1\2"),
+)
+"""They remove blanks between the parts, and a point at the end, as in the Hungarian 2023. 05. 06."""
 _ORDERS = {
     "DMY": (*_TWO_DIGITS, *_YEAR_BEHIND, (rf"^(\d\d){_SIGN}(\d\d){_SIGN}(\d{{4}})", r"\3-\2-\1")),
     "MDY": (*_TWO_DIGITS, *_YEAR_BEHIND, (rf"^(\d\d){_SIGN}(\d\d){_SIGN}(\d{{4}})", r"\3-\1-\2")),
@@ -88,7 +93,7 @@ def dates(texts: "pa.Array", order: str) -> "pa.Array":
     import pyarrow.compute as pc
 
     ordered = texts
-    for pattern, replacement in _ORDERS[order]:
+    for pattern, replacement in (*_WITH_POINTS, *_ORDERS[order]):
         ordered = pc.replace_substring_regex(ordered, pattern, replacement)
     return pc.if_else(pc.match_substring_regex(ordered, _ISO), ordered, texts)
 

@@ -12,7 +12,7 @@ from dsdb.driver.files.local_formats import to_sql_format
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.text_pieces import Piece, Record
 from dsdb.driver.files.text_values import WantedColumn, parse_column
-from dsdb.driver.files.type_inference import time_type
+from dsdb.driver.files.type_inference import ColumnType, time_type
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 if TYPE_CHECKING:
@@ -28,7 +28,11 @@ _NUMBER = r"[+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?"
 _LOCAL_NUMBER = "[+-]?\\d[\\d.,'\u2019\u00a0\u202f]*"
 _AMOUNT = r"[+-]?(?:[$€£¥] ?[+-]?\d[\d.,]*|\d[\d.,]* ?[$€£¥%])"
 _ISO_TIME = r"\d{4}-\d\d-\d\d(?:[T ]\d.*)?"
-_LOCAL_DATE = r"(?:\d{1,2}[./-]\d{1,2}[./-](?:\d\d){1,2}|\d{4}[./-]\d{1,2}[./-]\d{1,2})(?:[T ]\d.*)?"
+_SIGN = r"(?:\. ?|[/-])"
+_LOCAL_DATE = rf"(?:\d{{1,2}}{_SIGN}\d{{1,2}}{_SIGN}(?:\d\d){{1,2}}|\d{{4}}{_SIGN}\d{{1,2}}{_SIGN}\d{{1,2}})\.?(?:[T ]\d.*)?"
+_CLOCK = r"-?\d+:\d\d(?::\d\d(?:\.\d+)?)?(?i: ?[ap]\.?m\.?)?"
+_NO_VALUE = r"\\N|(?i:null|none|nil|#?n/?a)|-+|\?"
+"""What programs write for a missing value."""
 _DOCUMENT = r"(?s:\{.*\}|\[.*\])"
 _REASONS = (
     (_NUMBER, r"[+-]?0\d.*", "has a leading zero"),
@@ -37,6 +41,8 @@ _REASONS = (
     (_NUMBER, r".*[eE].*", "may be a code, or does not fit DOUBLE PRECISION"),
     (_ISO_TIME, r".*\.\d{6}\d*[1-9].*", "is finer than microseconds"),
     (_LOCAL_DATE, r"\d{1,2}[./-].*|\d{4}[./].*", "is read as a date only with DATE_FORMAT (--date-format)"),
+    (_CLOCK, r"(?:-\d+|2[4-9]|[3-9]\d|\d{3,}):.*", "is a duration, which only an existing INTERVAL column takes"),
+    (_CLOCK, r"\d:.*|.*[mM]\.?", "is a time in a form that only an existing TIME or INTERVAL column takes"),
     (_LOCAL_NUMBER, r"[+-]?\d{1,3}(?:\D\d{3})+(?:[.,]\d+)?|[+-]?\d+,\d+", "is read as a number only with DECIMAL (--decimal)"),
     (f"{_AMOUNT}|{_NUMBER}", _AMOUNT, "has a unit"),
 )
@@ -109,6 +115,12 @@ def _reason(texts: "pa.Array", before: SqlType, marked_as: str | None) -> tuple[
         is_usual = alike > len(others) or (alike >= _ALIKE_MIN and len(others.unique()) == 1)
         if len(others) and (is_usual or (alike and (before != TEXT or (marked_as and form == _DOCUMENT)))):
             return first(is_alike, False), f"is no {kind}"
+    is_missing = matching(_NO_VALUE)
+    if (row := first(is_missing, True)) >= 0:
+        others = ColumnType()
+        others.add(texts.filter(pc.invert(is_missing)).cast("binary"))
+        if others.type() != TEXT or first(matching(r"\\N"), True) >= 0:
+            return row, "stands for a missing value only if NULL (--null) names it"
     return None if before == TEXT else (first(texts.is_valid(), True), f"or a value below it is no {before}")
 
 

@@ -16,6 +16,7 @@ from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.pg_text import PgTextPieces
 from dsdb.driver.files.sheets import SheetText
 from dsdb.driver.files.text_pieces import BLOCK_BYTES, CsvPieces, Fault, Piece
+from dsdb.driver.files.text_values import ENCODING_HINT
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -36,9 +37,12 @@ class TextFile:
         0 for any.  Raises DataError, ProgrammingError, OperationalError.
         """
         self.file = file
+        self.given_names: list[str] = []
+        """The names for the columns that have none in the header, except the first."""
         self._sheet = SheetText(file, options) if options.format == "xlsx" else None
         stream = Utf8Stream(file.name, self._sheet or text_of(file), options.encoding, block_bytes=BLOCK_BYTES)
-        self._unnamed: tuple[str, ...] = ()
+        self._unnamed: dict[str, str | None] = {}
+        """Keys of the fields that follow the names, and should be empty → the name of such a column if it has values and may get one."""
         self._may_group = False
         if options.format == "jsonl":
             self.names: tuple[str, ...] = ()
@@ -51,17 +55,28 @@ class TextFile:
         self.header_line = layout.line
         # Semicolons as delimiters suggest that commas are decimal separators.
         self._may_group = options.finds_delimiter and options.decimal is None and layout.form.delimiter == b";"
+        if layout.undecoded is not None and not columns and not (known and options.ignores_extra):
+            what = f"no {options.encoding or 'UTF-8'}: {layout.undecoded.decode(errors='backslashreplace')[:80]}"
+            raise DataError(f"{file.name}, line {layout.line}: {what}", sqlstate="22P04", hint=ENCODING_HINT)
         self._name_columns(layout, columns)
-        places = range(len(self.names) + 1, layout.width + layout.surplus + 1)
-        self._unnamed = tuple(f"\0{place}" for place in places) if self.names else ()
+        self.given_names = [_name_at(place) for place, one in enumerate(layout.names[1:], start=2) if not one]
+        names = list(self.names)
+        for place in range(len(names) + 1, layout.width + layout.surplus + 1) if names else ():
+            name = None if columns or place > layout.width or _name_at(place) in names else _name_at(place)
+            if name is not None and name in known:
+                self.names += (name,)
+                names.append(name)
+            else:
+                names.append(f"\0{place}")
+                self._unnamed[names[-1]] = None if known else name
         if not self.names and (data[layout.begin :].strip() or stream.has_more):
             hint = "Give SKIP (--skip): the number of lines above the header.  HEADER false (--no-header) if there is none."
             raise DataError(f"{file.name}, line {layout.line}: the header names no column", sqlstate="22P04", hint=hint)
-        names, form = (*self.names, *self._unnamed), layout.form
+        form = layout.form
         if options.is_csv:
-            self._rows = CsvPieces(file.name, stream, form, names, options.null, layout.begin)
+            self._rows = CsvPieces(file.name, stream, form, tuple(names), options.null, layout.begin)
         else:
-            self._rows = PgTextPieces(file.name, stream, form.delimiter, names, options.null, layout.begin)
+            self._rows = PgTextPieces(file.name, stream, form.delimiter, tuple(names), options.null, layout.begin)
 
     def _name_columns(self, layout: CsvLayout, columns: Sequence[str]) -> None:
         """Name the columns: as given, as in the header, or f0, f1 and so on."""
@@ -77,7 +92,7 @@ class TextFile:
             self.names = tuple(columns)
             return
         # A header may have an empty name, as pandas writes it for the index of a data frame.
-        self.names = tuple(one or f"column{place}" for place, one in enumerate(names[:named], start=1))
+        self.names = tuple(one or _name_at(place) for place, one in enumerate(names[:named], start=1))
         if not names:
             self.names = tuple(f"f{place}" for place in range(layout.width))
         twice = next((one for at, one in enumerate(self.names) if one in self.names[:at]), None)
@@ -94,6 +109,7 @@ class TextFile:
     def pieces(self, wanted: Sequence[str] | None = None, *, has_others: bool = False) -> Iterator[Piece]:
         """Yield the rows.  Call this only once.
 
+        If no names were known, a piece also has the columns with values that the header leaves without a name at its end.
         wanted: names of columns, None for all.  has_others: JSON objects may have other keys.  Raises DataError, OperationalError.
         """
         if isinstance(self._rows, JsonPieces):
@@ -104,10 +120,15 @@ class TextFile:
             return
         read = self.names if wanted is None else [name for name in self.names if name in wanted]
         for piece in self._rows.pieces((*read, *self._unnamed)):
-            for name in self._unnamed:
-                column = piece.columns.pop(name)
-                for row in _with_values(column):
-                    piece.faults[row] = Fault(None, f"a value in column {name[1:]}, which has no name in the header")
+            for key, name in self._unnamed.items():
+                column = piece.columns.pop(key)
+                if not (rows := _with_values(column)):
+                    continue
+                if name is not None:
+                    piece.columns[name] = column
+                else:
+                    piece.has_unnamed = True
+                    piece.faults |= dict.fromkeys(rows, Fault(None, f"a value in column {key[1:]}, which has no name in the header"))
             if self._sheet is not None:
                 piece.texts = frozenset(name for place, name in enumerate(self.names) if place in self._sheet.text_places)
                 piece.marked_as = "a text cell, which is read as a number only with DECIMAL (--decimal)"
@@ -135,6 +156,11 @@ def check_column_names(where: str, names: Iterable[str]) -> None:
             raise DataError(f"{where}: the name {name[:40]!r} has a NUL character", sqlstate="22021", hint=hint)
         if not name:
             raise DataError(f"{where}: a column has an empty name", sqlstate="22000", hint="Give it a name.")
+
+
+def _name_at(place: int) -> str:
+    """Return the name of a column that has none in the header.  place: from 1."""
+    return f"column{place}"
 
 
 def _with_values(column: "pa.Array") -> list[int]:

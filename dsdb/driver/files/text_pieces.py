@@ -53,7 +53,7 @@ class Piece(msgspec.Struct, kw_only=True):
     columns: arrays of texts as bytes, by name.  records: returns the original text of the rows.  faults: bad rows, by number.
     misfits: number of rows with a wrong number of fields, which are not in the arrays.  width: the right number.
     texts: columns with a value that is marked as text; marked_as: how.  may_group: numbers may have points as thousands separators.
-    warnings: for the user, about the file.
+    warnings: for the user, about the file.  has_unnamed: some faults are values in a column without a name.
     """
 
     columns: "dict[str, pa.Array]"
@@ -66,6 +66,7 @@ class Piece(msgspec.Struct, kw_only=True):
     marked_as: str = "a JSON string"
     may_group: bool = False
     warnings: list[str] = []
+    has_unnamed: bool = False
 
 
 class Buffer:

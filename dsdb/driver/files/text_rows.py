@@ -152,9 +152,9 @@ class TextSource:
         options = self._options
         has_texts = options.format in ("csv", "text") or (options.format == "xlsx" and options.decimal is not None)
         mixed = [column for column in self._wanted if has_texts and column.name in self.types and self.types[column.name].mixes_spellings]
-        left = {column.name: Spellings(column, options) for column in mixed}
+        left, names = {column.name: Spellings(column, options) for column in mixed}, [name for name, _ in self.columns]
         for file in self._files:
-            for piece in TextFile(file, options).pieces([name for name, _ in self.columns]) if left else ():
+            for piece in TextFile(file, options, known=names).pieces(names) if left else ():
                 for name in list(left):
                     if (doubt := left[name].doubt(piece)) is not None:
                         self.warnings.append(f"{file.name}, {doubt}")
@@ -291,14 +291,14 @@ class GuessedSource(TextSource):
         """Check that the types still fit.  Raises TypesChangedError."""
         if self._is_sure:
             return
-        for name, sql_type in self.columns:
+        for name, _ in self.columns:
             _add(self.types[name], piece.columns[names[name]], self._options, is_string=_is_string(piece, names[name]))
-            if self.types[name].type() != sql_type:
-                self.types = {}
-                self._wanted, _, self.warnings = columns_in(self._files, self._options, types=self.types)
-                self.columns = tuple((column.name, column.type) for column in self._wanted)
-                self._is_sure = True
-                raise TypesChangedError(name)
+        if piece.has_unnamed or any(self.types[name].type() != sql_type for name, sql_type in self.columns):
+            self.types = {}
+            self._wanted, _, self.warnings = columns_in(self._files, self._options, types=self.types)
+            self.columns = tuple((column.name, column.type) for column in self._wanted)
+            self._is_sure = True
+            raise TypesChangedError
 
     def parse_column(self, array: "pa.Array", column: WantedColumn) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
         """Parse the texts of a column, unless the type inference has parsed them already."""
@@ -321,13 +321,14 @@ def columns_in(
     """
     types = {} if types is None else types
     doubts: dict[str, str | None] = {}
+    unnamed: dict[str, str] = {}
     first_fault = None
     for file in files:
         opened = TextFile(file, options)
         names = (*opened.names, *(name for name, _ in file.folders if name not in opened.names))
         wanted = None if options.format == "jsonl" else _chosen(names, only)
         if wanted is not None:
-            if types and set(types) != set(wanted):
+            if types and (set(types) ^ set(wanted)).difference(opened.given_names):
                 raise DataError(f"{file.name} has columns {', '.join(names)}, the file before it {', '.join(types)}", sqlstate="22000")
             types |= {name: ColumnType() for name in wanted if name not in types}
         for piece in itertools.islice(opened.pieces(wanted), pieces_max):
@@ -343,12 +344,15 @@ def columns_in(
                     doubt = text_doubt(array, piece, name, before)
                     doubts[name] = doubt and f"{file.name}, {doubt}"
         check_column_names(file.name, types)
+        where = f"{file.name}, line {opened.header_line}"
+        unnamed |= {name: f'{where}: a column has no name in the header, and is named "{name}"' for name in opened.given_names}
     if not types:
         hint = "Make the table by CREATE TABLE."
         raise first_fault or DataError(f"{files[0].name} is empty: it has no columns", sqlstate="22000", hint=hint)
     keys = tuple(types) if options.format == "jsonl" else ()
     chosen = _chosen(tuple(types), only)
     warnings = [doubt for name in chosen if (doubt := doubts.get(name)) and types[name].type() == TEXT]
+    warnings += [unnamed[name] for name in chosen if name in unnamed]
     return FoundColumns([WantedColumn(name, types[name].type(), nullable=True) for name in chosen], keys, warnings)
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 NOT_NULL = "NULL in a column that is NOT NULL"
-_ENCODING_HINT = "Give the file's ENCODING (--encoding): windows-1252 is what Windows uses in western Europe and America."
+ENCODING_HINT = "Give the file's ENCODING (--encoding): windows-1252 is what Windows uses in western Europe and America."
 
 
 class WantedColumn(NamedTuple):
@@ -109,7 +109,7 @@ def _decoded(array: "pa.Array", name: str, options: FileOptions) -> "tuple[pa.Ar
             except UnicodeDecodeError as error:
                 texts.append(None)
                 shown = value.decode(errors="backslashreplace")[:80]
-                bad.append((at, Fault(name, f"no {what}: {error.reason}: {shown}", _ENCODING_HINT)))
+                bad.append((at, Fault(name, f"no {what}: {error.reason}: {shown}", ENCODING_HINT)))
         return pa.array(texts, pa.string()), bad
 
 
