@@ -145,6 +145,14 @@ TEXT_PARSERS = {"parse_statements", "parse_type"}
 TYPE_TESTERS_MAX = 70
 """Modules outside `sql/types` that name a member of TypeName.  The number may only shrink."""
 
+READERS = (
+    *("sql/types/", "sql/execute/connection/", "dsdb/protocol/postgres/"),
+    *("sql/functions/json/", "sql/functions/numbers/", "sql/functions/texts/", "sql/functions/times/"),
+)
+"""Folders that read texts as PostgreSQL does."""
+UNICODE_READERS = ("sql/functions/texts/patterns/", "sql/types/search/trigrams.py")
+"""Those among them whose classes of characters are Unicode's."""
+
 PARSER_OF_BODIES = "dsdb.sql.parse.plpgsql"
 """Execution compiles its typed structs.  They have their SQL as text, and no tree."""
 
@@ -488,6 +496,31 @@ def possessive_groups_are_guarded(tree: Tree) -> Iterator[Fault]:
                 yield source.fault(node, "a possessive group", "add the alternative |(?!) at its end")
 
 
+def readers_know_only_ascii(tree: Tree) -> Iterator[Fault]:
+    """Readers of text do not leave it to Python what a blank or a digit is.  Tables that a module splits when it is loaded may."""
+    for source in tree.sources:
+        if not source.path.startswith(READERS) or source.path.startswith(UNICODE_READERS):
+            continue
+        functions = [node for node in source.nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)]
+        for node in source.nodes:
+            if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
+                continue
+            if isinstance(node.func.value, ast.Name) and node.func.value.id == "re":
+                text = ast.unparse(node)
+                if _UNICODE_CLASS.search(text) and not re.search(r"re\.(ASCII|UNICODE)", text):
+                    yield source.fault(node, "a pattern with Unicode's classes", "add re.ASCII, or re.UNICODE if they are meant")
+            elif node.func.attr in _UNICODE_METHODS and not node.args:
+                is_in_function = any(each.lineno <= node.lineno <= (each.end_lineno or 0) for each in functions)
+                if is_in_function and not _ONLY_ASCII.search(source.lines[node.lineno - 1]):
+                    yield source.fault(node, f"{node.func.attr}() knows all of Unicode", "use dsdb.sql.text.characters")
+
+
+_UNICODE_METHODS = {"strip", "lstrip", "rstrip", "split", "splitlines", "isspace", "isdigit", "isdecimal", "isnumeric"}
+_ONLY_ASCII = re.compile(r"isascii\(\)|\bdata\.")
+"""The line has checked its text, or reads bytes."""
+_UNICODE_CLASS = re.compile(r"(?<!\\)\\\\[sdwSDW]|IGNORECASE")
+
+
 def errors_are_caught_by_name(tree: Tree) -> Iterator[Fault]:
     """`except Exception` needs a root of a task and a comment that says so.  `except BaseException` raises again, or is at a root, too."""
     for source in tree.sources:
@@ -696,6 +729,7 @@ RULES: tuple[Rule, ...] = (
     nothing_is_pickled,
     errors_are_ascii,
     possessive_groups_are_guarded,
+    readers_know_only_ascii,
     errors_are_caught_by_name,
     no_event_loop_sleeps,
     pauses_read_snapshots,

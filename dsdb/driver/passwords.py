@@ -39,7 +39,7 @@ def _from_file(wanted: tuple[str, ...]) -> str:
         if os.name == "posix" and stat.S_IMODE(path.stat().st_mode) & (stat.S_IRWXG | stat.S_IRWXO):
             warnings.warn(f"the password file {path} is not used, because others may read it: `chmod 600` makes it private", stacklevel=2)
             return ""
-        lines = path.read_text(encoding="utf-8", errors="surrogateescape").splitlines()
+        lines = path.read_text(encoding="utf-8", errors="surrogateescape").split("\n")
     except OSError:
         return ""
     for found in filter(None, map(_LINE.match, lines)):

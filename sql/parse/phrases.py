@@ -8,6 +8,7 @@ from sqlglot.tokenizer_core import TokenType
 from dsdb.sql.errors import NumericOutOfRangeError, SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.text.characters import ascii_upper, is_digits
 from dsdb.sql.text.keywords import RESERVED
 
 NO_ROLE = (NO_FUNCTION | {"ALL", "IN", "TO"}) - {"CURRENT_USER", "SESSION_USER"}
@@ -129,9 +130,9 @@ def take_options(parser: Parser, statement: str, known: Container[str]) -> dict[
 
 def switch_of(option: str, value: str) -> bool:
     """Return the value of a Boolean option.  Raises SqlSyntaxError."""
-    if value.upper() not in SWITCHES:
+    if ascii_upper(value) not in SWITCHES:
         raise SqlSyntaxError(f"{option} requires a Boolean value")
-    return SWITCHES[value.upper()]
+    return SWITCHES[ascii_upper(value)]
 
 
 def repeated_option(position: int | None = None) -> SqlSyntaxError:
@@ -141,7 +142,7 @@ def repeated_option(position: int | None = None) -> SqlSyntaxError:
 
 def take_oid(parser: Parser) -> int:
     """Take the number of a large object."""
-    if not parser.peek().isdecimal():
+    if not is_digits(parser.peek()):
         raise parser.error()
     if (oid := parser.integer()) >= 2**32:
         raise NumericOutOfRangeError(f'value "{oid}" is out of range for type oid')

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidTextError, ProgramLimitError
+from dsdb.sql.text.characters import BLANKS
 from dsdb.storage.arrays import DIMENSIONS_MAX, Array, ShapedArray, firsts_of, from_nested, lengths_of, make_array, nested, shaped_like
 from dsdb.storage.datum import INT32_MAX
 
@@ -22,8 +23,8 @@ def repeated(pattern: str) -> str:
     return f"(?:{pattern}|(?!))*+"
 
 
-_BLANK = r"[ \t\n\r\v\f]*"
-_BOUNDS = re.compile(rf"{_BLANK}((?:\[[+-]?\d+(?::[+-]?\d+)?\]{_BLANK})+)={_BLANK}")
+_BLANK = f"[{BLANKS}]*"
+_BOUNDS = re.compile(rf"{_BLANK}((?:\[[+-]?\d+(?::[+-]?\d+)?\]{_BLANK})+)={_BLANK}", re.ASCII)
 _ITEM = re.compile(
     rf"""{_BLANK}(?:
     "(?P<quoted>(?:[^"\\]|\\.)*)"
@@ -33,8 +34,8 @@ _ITEM = re.compile(
 )
 _AFTER_LIST = re.compile(rf"{_BLANK}(.?)", re.DOTALL)
 _IN_QUOTES = repeated(r'[^"\\]++|\\.')
-_USUAL_ITEM = re.compile(rf'"{_IN_QUOTES}"|NULL(?=[,}}])|(?![nN][uU][lL][lL][,}}])[^"\\{{}},\s]++', re.DOTALL)
-_USUAL = re.compile(rf"\{{(?:{_USUAL_ITEM.pattern}){repeated(f',(?:{_USUAL_ITEM.pattern})')}\}}", re.DOTALL)
+_USUAL_ITEM = re.compile(rf'"{_IN_QUOTES}"|NULL(?=[,}}])|(?![nN][uU][lL][lL][,}}])[^"\\{{}},\s]++', re.DOTALL | re.ASCII)
+_USUAL = re.compile(rf"\{{(?:{_USUAL_ITEM.pattern}){repeated(f',(?:{_USUAL_ITEM.pattern})')}\}}", re.DOTALL | re.ASCII)
 """An array as programs write it, without blanks or escapes outside of quotes.  It is split without a step for each item."""
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
 _QUOTED = re.compile(r'[\s"\\{},]|\A\Z|\Anull\Z', re.IGNORECASE | re.ASCII)
@@ -71,11 +72,11 @@ def items_of_text(text: str) -> Array:
         found_items = _USUAL_ITEM.findall(text)
         return tuple([None if item == "NULL" else _unquoted(item) if item[0] == '"' else item for item in found_items])
     bounds = _BOUNDS.match(text)
-    at = bounds.end() if bounds else len(text) - len(text.lstrip())
+    at = bounds.end() if bounds else len(text) - len(text.lstrip(BLANKS))
     if text[at : at + 1] != "{":
         raise _malformed(text, 'Array value must start with "{" or dimension information.')
     parts, at = _read_list(text, at + 1, 1)
-    if text[at:].strip():
+    if text[at:].strip(BLANKS):
         raise _malformed(text, "Junk after closing right brace.")
     try:
         array = from_nested(parts)
@@ -96,7 +97,7 @@ def _read_list(text: str, at: int, depth: int) -> tuple[list[Any], int]:
         if quoted is not None:
             parts.append(_ESCAPED.sub(r"\1", quoted))
         elif plain is not None:
-            parts.append(None if plain.rstrip().lower() == "null" else _ESCAPED.sub(r"\1", _trimmed(plain)))
+            parts.append(None if plain.rstrip(BLANKS).lower() == "null" else _ESCAPED.sub(r"\1", _trimmed(plain)))
         elif end == "{":
             inner, at = _read_list(text, at, depth + 1)
             following = _AFTER_LIST.match(text, at)
@@ -117,14 +118,14 @@ def _unquoted(item: str) -> str:
 
 def _trimmed(plain: str) -> str:
     """Remove the blanks at the end, but not one after a backslash."""
-    kept = plain.rstrip()
+    kept = plain.rstrip(BLANKS)
     backslashes = len(kept) - len(kept.rstrip("\\"))
     return kept + plain[len(kept) : len(kept) + 1] if backslashes % 2 else kept
 
 
 def _with_bounds(text: str, written: str, array: Array) -> Array:
     try:
-        bounds = [(int(first or 1), int(last)) for first, last in re.findall(r"\[(?:([+-]?\d+):)?([+-]?\d+)\]", written)]
+        bounds = [(int(first or 1), int(last)) for first, last in re.findall(r"\[(?:([+-]?\d+):)?([+-]?\d+)\]", written, re.ASCII)]
     except ValueError:
         raise _malformed(text, "Array bound is out of integer range.") from None
     lengths, firsts = tuple([last - first + 1 for first, last in bounds]), [first for first, _ in bounds]

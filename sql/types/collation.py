@@ -123,7 +123,7 @@ def built_in_collation(name: str) -> Collation | None:
 
 def locale_of_libc(name: str) -> str | None:
     """Return ICU's locale, or CODE_POINTS, for a name of the C library; None if there is none.  Raises FeatureNotSupportedError."""
-    if re.fullmatch(r"c|posix|c\.utf-?8", name, re.IGNORECASE):
+    if re.fullmatch(r"c|posix|c\.utf-?8", name, re.IGNORECASE | re.ASCII):
         return CODE_POINTS
     match = _LIBC_NAME.fullmatch(name.partition("@")[0])
     return match[1].replace("_", "-") if match and name.partition("_")[0] + _ICU_SUFFIX in _icu_collations() else None

@@ -1,5 +1,6 @@
 """The encodings of texts that PostgreSQL has, and the decoding of what clients send."""
 
+import re
 from typing import NamedTuple
 
 from dsdb.sql.errors import CharacterError, FeatureNotSupportedError
@@ -23,9 +24,13 @@ ENCODINGS = {
 """Python's names of encodings, by the letters and digits of PostgreSQL's."""
 
 
+def _plain_name(name: str) -> str:
+    return re.sub("[^A-Za-z0-9]", "", name).lower()
+
+
 def python_encoding(name: str) -> str | None:
     """Return Python's name of an encoding, or None if PostgreSQL has none of this name."""
-    return ENCODINGS.get("".join(filter(str.isalnum, name.lower())))
+    return ENCODINGS.get(_plain_name(name))
 
 
 _SINGLE_BYTE = (
@@ -40,7 +45,7 @@ _CLIENT_NAMES = {python_encoding(name): name for name in ("UTF8", *_SINGLE_BYTE)
 
 def client_encoding(text: str) -> str | None:
     """Return the usual name of an encoding, None if there is none.  Raises FeatureNotSupportedError if clients cannot use it."""
-    if "".join(filter(str.isalnum, text.lower())) == "sqlascii":
+    if _plain_name(text) == "sqlascii":
         return "SQL_ASCII"  # the client takes the bytes as they are
     codec = python_encoding(text)
     if codec is not None and codec not in _CLIENT_NAMES:

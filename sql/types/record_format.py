@@ -16,8 +16,8 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
-from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 

@@ -4,6 +4,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from dsdb.sql.text.characters import split_at_blanks
+
 
 class TypeEntry(msgspec.Struct, frozen=True):
     """What pg_type says of a type.
@@ -41,5 +43,5 @@ class TypeSizes(NamedTuple):
 
 def read_entry(line: str) -> TypeEntry:
     """Return the entry whose fields are the words of a line."""
-    name, oid, array, size, category, preferred, alignment, storage, *functions = line.split()
+    name, oid, array, size, category, preferred, alignment, storage, *functions = split_at_blanks(line)
     return TypeEntry(name, int(oid), int(array), int(size), category, preferred == "t", alignment, storage, *map(int, functions))

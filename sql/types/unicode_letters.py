@@ -4,6 +4,8 @@ Postgres uses the C library's isalpha(), which follows Unicode's property Alphab
 lacks this property.
 """
 
+from dsdb.sql.text.characters import split_at_blanks
+
 _RANGES = """
     345 5b0-5bd 5bf 5c1-5c2 5c4-5c5 5c7 610-61a 64b-657 659-669 670 6d6-6dc 6e1-6e4 6e7-6e8 6ed 6f0-6f9 711 730-73f 7a6-7b0 7c0-7c9
     816-817 81b-823 825-827 829-82c 8d4-8df 8e3-8e9 8f0-903 93a-93b 93e-94c 94e-94f 955-957 962-963 966-96f 981-983 9be-9c4 9c7-9c8
@@ -30,7 +32,7 @@ _RANGES = """
 
 
 def _in_brackets(ranges: str) -> str:
-    return "".join("-".join(f"\\x{{{end}}}" for end in part.split("-")) for part in ranges.split())
+    return "".join("-".join(f"\\x{{{end}}}" for end in part.split("-")) for part in split_at_blanks(ranges))
 
 
 ALPHABETIC = r"\p{L}\p{Nl}" + _in_brackets(_RANGES)

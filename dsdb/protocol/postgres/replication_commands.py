@@ -14,16 +14,17 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidNameError, InvalidParameterError, SqlError, SqlSyntaxError
 from dsdb.sql.parse.phrases import repeated_option, switch_of
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.pg_lsn import lsn_number
 
 VERSION_MAX = 4
 """Of pgoutput's protocol.  Versions above 1 only add messages that dsdb never needs."""
 
-_FIRST_WORD = re.compile(r"\s*(\w+)")
+_FIRST_WORD = re.compile(r"\s*(\w+)", re.UNICODE)
 _LSN = r"[0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8}"
-_TOKEN = re.compile(rf"""{_LSN}|[\w$]+|"(?:[^"]|"")*"|'(?:[^']|'')*'|\S""")
-_WORD = re.compile(r"[^\W\d][\w$]*")
-_LISTED_NAME = re.compile(r"""\s*(?:"((?:[^"]|"")+)"|([^\s,"]+))\s*(?:,(?!\s*\Z)|\Z)""")
+_TOKEN = re.compile(rf"""{_LSN}|[\w$]+|"(?:[^"]|"")*"|'(?:[^']|'')*'|\S""", re.UNICODE)
+_WORD = re.compile(r"[^\W\d][\w$]*", re.UNICODE)
+_LISTED_NAME = re.compile(r"""\s*(?:"((?:[^"]|"")+)"|([^\s,"]+))\s*(?:,(?!\s*\Z)|\Z)""", re.ASCII)
 _OLD_OPTIONS = {
     "EXPORT_SNAPSHOT": ("snapshot", "export"),
     "NOEXPORT_SNAPSHOT": ("snapshot", "nothing"),
@@ -106,7 +107,7 @@ class _Tokens:
             if self.peek() in (",", ")"):
                 found[name] = "true"
             else:
-                found[name] = self._quoted("'") if self._is_quoted("'") else self._left.pop() if self.peek().isdecimal() else self.name()
+                found[name] = self._quoted("'") if self._is_quoted("'") else self._left.pop() if is_digits(self.peek()) else self.name()
         if found:
             self.expect(")")
         return found

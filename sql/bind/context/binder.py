@@ -4,7 +4,6 @@ Invariants:
 - One StatementBinder binds one statement.  The first context that needs a parameter's type decides it.
 """
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
@@ -45,6 +44,7 @@ from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import checked_name_parts
+from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type, stored_type
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Datum
@@ -286,12 +286,6 @@ def value_scope(type_: SqlType) -> QueryScope:
     return QueryScope((Relation(alias="", columns=columns),), columns)
 
 
-def array_text(names: Sequence[str]) -> str:
-    """Return names as PostgreSQL spells an array of them."""
-    quoted = ['"' + re.sub(r'(["\\])', r"\\\1", name) + '"' if re.search(r'[\s{},"\\]|^$', name) else name for name in names]
-    return "{" + ",".join(quoted) + "}"
-
-
 def _as_expiry(bound: exp.Expr) -> exp.Expr:
     """Check that the expression of a row TTL gives a point in time.  Raises DatatypeMismatchError."""
     if (type_ := type_of(bound).base).name not in (TIMESTAMPTZ.name, TIMESTAMP.name, DATE.name):
@@ -316,8 +310,8 @@ def _session_values(session: Session, names: Names) -> Mapping[str, str | None]:
         "current_database": session.database,
         "current_catalog": session.database,
         "current_schema": names.current_schema(),
-        "current_schemas": array_text(schemas),
-        "all_schemas": array_text([*names.implicit_schemas(), *schemas]),
+        "current_schemas": text_of_items(list(schemas)),
+        "all_schemas": text_of_items([*names.implicit_schemas(), *schemas]),
         "current_user": session.current_user,
         "session_user": session.user,
         "user": session.current_user,

@@ -44,6 +44,7 @@ from dsdb.sql.functions import BY_NAME
 from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.trees import START, copy_of, without_positions
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, TEXT, SqlType, TypeName
@@ -186,7 +187,7 @@ def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str
     if type_ == REGCONFIG and (found := names.configuration_in_text(text)) is not None:
         return str(object_oid(found.configuration_id))
     if type_.name in OBJECT_NAMES:
-        return text if text.isdecimal() or text == "-" else _object_text(text, type_, names)
+        return text if is_digits(text) or text == "-" else _object_text(text, type_, names)
     if type_.is_text or type_ != type_.shown or (now is None and clock_word(text) is not None):
         return text
     value = compile_scalar(bind_scalar(exp.Literal.string(text), QueryScope((), ()), BindContext(), expected=type_), {})((), (now, 0))

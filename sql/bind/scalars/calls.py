@@ -84,6 +84,7 @@ from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS, JsonCall
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.text.characters import ascii_lower, is_digits
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.sql_type import (
@@ -206,7 +207,7 @@ def _bind_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.
 def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
     """Bind CURRENT_TIMESTAMP(3) and the like."""
     digits = arguments[0].name if len(arguments) == 1 and isinstance(arguments[0], exp.Literal) else ""
-    if not digits.isdecimal():
+    if not is_digits(digits):
         raise SqlSyntaxError(f"{str(node.this).upper()} takes the number of digits of its seconds", position=position_of(node))
     type_ = _CLOCKS[str(node.this)]
     now = cast(binder.statement_value("now"), type_, explicit=True) if type_ != TIMESTAMPTZ else binder.statement_value("now")
@@ -271,7 +272,7 @@ def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     field = coerce(binder.bind(arguments[0]), TEXT)
     source, position = binder.bind(arguments[1]), position_of(node)
     if is_constant(field):
-        return _date_part(str(constant_of(field)).lower(), source, position)
+        return _date_part(ascii_lower(str(constant_of(field))), source, position)
     # Each field has its own SQL for the engine, so the value of the argument chooses among all that the type has.
     source, parts = coerce(source, TIMESTAMPTZ) if is_unknown(source) else source, {}
     for name in FIELD_NAMES:

@@ -43,6 +43,7 @@ from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.functions.rows.casts import cannot_cast_row
 from dsdb.sql.parse.trees import Fact, copy_of, own_position
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.collation import Collation, merged, order_of
 from dsdb.sql.types.sql_type import (
@@ -382,7 +383,7 @@ def _object_id(node: exp.Expr, target: SqlType) -> exp.Expr:
     if target.name not in OBJECT_NAMES:
         return call_by_key("OBJECT_IDS(each)", [node, session_number()], target, nullable=True)
     name = constant_of(node) if not is_literal(node) and is_constant(node) else ""
-    if name is None or (isinstance(name, str) and name.isdecimal()):
+    if name is None or (isinstance(name, str) and is_digits(name)):
         return constant(None if name is None else parse_text(name, target), target)
     return call_by_key("OBJECT_ID(text,text)", [constant(str(target), TEXT), node, session_number()], target, nullable=True)
 

@@ -27,6 +27,7 @@ from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.dialect.nodes import collation_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import (
@@ -89,13 +90,23 @@ def _array_as(node: exp.Expr, element: SqlType, binder: Binder) -> exp.Expr:
     return array_of_items(items, position_of(node), lambda item: cast_to(item, wanted))
 
 
+def _read_items(text: exp.Expr, target: SqlType) -> exp.Expr:
+    """Read an array of a domain's base type.  Unlike a cast, this does not cut an item that is too long."""
+    return coerce(cast_to(text, target.plain), target, CastContext.ASSIGNMENT)
+
+
 def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
     """Convert a bound node as CAST does."""
-    if target.base != target:
-        return to_domain(operand, target, cast_to)
     source = type_of(operand)
+    if target.base != target:
+        is_read_by_domain = target.domain is None and (source.is_text or source.is_unknown)
+        return to_domain(operand, target, _read_items if is_read_by_domain else cast_to)
     if is_unknown(operand) and PARAMETER.is_on(operand) and not is_literal(operand):
-        return coerce(operand, target, CastContext.EXPLICIT)
+        item = target.element or target
+        if item.length is None or not (item.is_text or item.is_bits):
+            return coerce(operand, target, CastContext.EXPLICIT)
+        whole = TEXT if item.is_text else item.plain
+        return cast(coerce(operand, array_of(whole) if target.is_array else whole), target, explicit=True)
     is_string = is_unknown(operand) and (is_literal(operand) or (is_constant(operand) and constant_of(operand) is not None))
     if is_string and target.is_text:
         operand = coerce(operand, TEXT)
@@ -115,7 +126,7 @@ def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
 
 @rule(exp.Extract)
 def _bind_extract(node: exp.Expr, binder: Binder) -> exp.Expr:
-    field, source, position = node.this.name.lower(), binder.bind(node.expression), position_of(node)
+    field, source, position = ascii_lower(node.this.name), binder.bind(node.expression), position_of(node)
     if field in ZONE_FIELDS and type_of(source).definition.is_utc:
         return coerce(zone_field(field, source, lambda name, arguments: make_call(name, arguments, position)), decimal_of(20, 0))
     return make_call("extract", [constant(field, TEXT), source], position)

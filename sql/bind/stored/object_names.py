@@ -26,6 +26,7 @@ from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA
 from dsdb.sql.errors import SqlError, UndefinedObjectError
 from dsdb.sql.parse.dialect.nodes import collation_node, collation_parts, name_parts_of, without_parentheses
 from dsdb.sql.parse.trees import find_all
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.array_format import items_of_text
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -122,7 +123,7 @@ def put_collation_names(tree: exp.Expr, names: Names) -> None:
 def put_constant_names(tree: exp.Expr, names: Names) -> None:
     """Put names in the place of the oids in constants of type regclass, regtype, regnamespace and regconfig."""
     for cast in find_all(tree, exp.Cast):
-        if cast.this.is_string and cast.this.name.isdecimal():
+        if cast.this.is_string and is_digits(cast.this.name):
             parts = _parts_of_oid(descriptor_id(int(cast.this.name)), type_of_name(cast.to), names)
             if parts:
                 cast.this.set("this", ".".join(map(quoted_name, parts)))

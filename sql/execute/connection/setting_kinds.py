@@ -21,6 +21,7 @@ from dsdb.sql.catalog.search_path import parse_search_path
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.execute.connection.setting_constants import HINTS, OF_SERVER, OF_SESSIONS
 from dsdb.sql.parse.session.transactions import LEVELS
+from dsdb.sql.text.characters import BLANKS, split_at_blanks
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.encodings import client_encoding
 from dsdb.sql.types.search.configurations import built_in_configuration
@@ -127,13 +128,13 @@ def _switch(text: str) -> str | None:
 
 def _language(text: str) -> str | None:
     """Read the locale of messages, which are English."""
-    if not re.fullmatch(r"(C|POSIX|en(_\w+)?|English_.*|)(\..*)?", text):
+    if not re.fullmatch(r"(C|POSIX|en(_\w+)?|English_.*|)(\..*)?", text, re.ASCII):
         raise FeatureNotSupportedError(f'parameter "lc_messages" does not support the value "{text}"', hint="Messages are English.")
     return text
 
 
 def _extra_checks(text: str) -> str | None:
-    words = [word.strip().lower() for word in text.split(",")] if text.strip() else ["none"]
+    words = [word.strip(BLANKS).lower() for word in text.split(",")] if text.strip(BLANKS) else ["none"]
     is_valid = words in (["all"], ["none"]) or {"shadowed_variables", "strict_multi_assignment", "too_many_rows"}.issuperset(words)
     return ", ".join(words) if is_valid else None
 
@@ -153,7 +154,7 @@ def _search_path(text: str) -> str:
 def _zone_name(text: str) -> str | None:
     """Return the name of the time zone that SET TIME ZONE takes: hours east of Greenwich, or a name."""
     try:
-        hours = float(text)
+        hours = float(text.encode())  # a text could have the digits of other scripts
     except ValueError:
         found = named_zone(text)
     else:
@@ -169,7 +170,7 @@ def _only(value: str, description: str, type_: str = "string", words: tuple[str,
 
 def _listed(text: str, description: str) -> Iterator[tuple[str, Setting]]:
     """Read settings as `setting_constants` writes them."""
-    for word in text.split():
+    for word in split_at_blanks(text):
         (name, type_, *unit), (value, _, more) = word.partition("=")[0].split(":"), word.partition("=")[2].partition("/")
         found = Setting(value, description, type_, unit[0] if unit else None, least=-1, words=(value,) * (type_ == "enum"))
         if type_ in ("integer", "real") and more:

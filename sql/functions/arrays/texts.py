@@ -72,7 +72,7 @@ def engine_array_to_text(text: str, type_: SqlType) -> str:
 def engine_text_to_array(text: str, element: SqlType, *, is_vector: bool) -> str:
     """Print the cast of a text to an array of a type without length or precision.  is_vector: it is written as `1 2`."""
     if is_vector:
-        text = f"'{{' || regexp_replace(trim({text}), ' +', ',', 'g') || '}}'"
+        text = f"'{{' || regexp_replace(trim(regexp_replace({text}, '[[:space:]]+', ' ', 'g'), ' '), ' ', ',', 'g') || '}}'"
     return f"{_FROM_TEXT[element.name]}({text})"
 
 

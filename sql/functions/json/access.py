@@ -99,7 +99,7 @@ def as_text(text: str | None) -> str | None:
     return found
 
 
-INDEX = re.compile(r"\s*[+-]?[0-9]{1,10}")
+INDEX = re.compile(r"\s*[+-]?[0-9]{1,10}", re.ASCII)
 
 
 def step(text: str, name: str | None) -> str | None:

@@ -16,6 +16,7 @@ from dsdb.sql.functions.json.engine import part, part_as_text, subscript_steps
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, type_of_code
 from dsdb.sql.functions.sort_keys import engine_first_of_keys, engine_sort_key
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.hstore import as_json
 from dsdb.sql.types.json_text import normalised, quoted
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
@@ -31,13 +32,13 @@ _ENGINE_STRING = f"(CASE WHEN regexp_matches({{0}}, '[\\x00-\\x1F\"\\\\]') THEN 
 
 
 def _number(text: str) -> str:
-    return text if text[-1].isdigit() else f'"{text}"'
+    return text if is_digits(text[-1]) else f'"{text}"'
 
 
 def _time(text: str) -> str:
     """Return the JSON string of a date or timestamp: with T between date and time, and minutes in the offset."""
     day, separator, clock = text.partition(" ")
-    if separator and clock[:1].isdigit():
+    if separator and is_digits(clock[:1]):
         text = day + "T" + _ZONE.sub(r"\1:00", clock)
     return f'"{text}"'
 

@@ -17,6 +17,7 @@ from dsdb.sql.functions import folds
 from dsdb.sql.functions.json.building import distinct_pieces
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define, type_of_code
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.json_text import normalised, parse_json
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
@@ -56,7 +57,7 @@ def _is_json(text: str, kind: str, is_unique: bool) -> bool:
             _with_unique_keys(text)
     except (InvalidTextError, DuplicateJsonKeyError):
         return False
-    return kind in ("", _KINDS.get(text.lstrip()[0], "SCALAR"))
+    return kind in ("", _KINDS.get(text.lstrip(BLANKS)[0], "SCALAR"))
 
 
 def _define_aggregate(name: str, code: str, enclose: Callable[[str], str]) -> None:

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.json import access, columns
 from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.engine_operands import literal_of, once
 from dsdb.sql.types.json_text import canonical_numbers, jsonb_text, value_of
@@ -108,7 +109,7 @@ def subscript_steps(name: str) -> list[Step | None]:
 def _named_step(name: str) -> Step | None:
     if not access.INDEX.fullmatch(name):
         return _key_step(name)
-    return Step(f"[{int(name)}]", _STEP, f"'{name}'", may_miss=True) if name.isdigit() else None
+    return Step(f"[{int(name)}]", _STEP, f"'{name}'", may_miss=True) if is_digits(name) else None
 
 
 def _texts_of(array: str) -> list[str]:

@@ -13,6 +13,7 @@ from dsdb.sql.functions.json import access, editing, engine
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.sort_keys import engine_canonical_json
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, normalised, value_of
 from dsdb.sql.types.sql_type import JSONB, TEXT
 
@@ -59,7 +60,7 @@ def _define_access() -> None:
 def _length(text: str) -> int:
     items = access.elements(text)
     if items is None:
-        raise InvalidParameterError(f"cannot get array length of a {'non-array' if text.lstrip()[0] == '{' else 'scalar'}")
+        raise InvalidParameterError(f"cannot get array length of a {'non-array' if text.lstrip(BLANKS)[0] == '{' else 'scalar'}")
     return len(items)
 
 

@@ -15,6 +15,7 @@ from dsdb.sql.functions.json import path
 from dsdb.sql.functions.json.path import Items, Predicate, Run, Step
 from dsdb.sql.functions.json.path_times import TIME_METHODS
 from dsdb.sql.functions.times.from_char import template_kinds
+from dsdb.sql.text.characters import BLANKS, ascii_lower, is_digits
 from dsdb.sql.types.sql_type import NUMERIC
 from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.times.time_zone import TimeZone
@@ -23,9 +24,9 @@ _DIGITS = r"[0-9](?:_?[0-9])*"
 _TOKEN = re.compile(
     r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<based>0[xX][0-9a-fA-F](?:_?[0-9a-fA-F])*|0[oO][0-7](?:_?[0-7])*|0[bB][01](?:_?[01])*)'
     rf"|(?P<number>(?:(?:0|[1-9](?:_?[0-9])*)(?:\.(?:{_DIGITS})?)?|\.{_DIGITS})(?:[eE][+-]?{_DIGITS})?)"
-    r'|(?P<variable>\$(?:\w+|"(?:[^"\\]|\\.)*"))'
-    r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])|(?P<word>[^\W\d]\w*))",
-    re.DOTALL,
+    r'|(?P<variable>\$(?:[\w\x80-\U0010ffff]+|"(?:[^"\\]|\\.)*"))'
+    r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])|(?P<word>[A-Za-z_\x80-\U0010ffff][\w\x80-\U0010ffff]*))",
+    re.DOTALL | re.ASCII,
 )
 _ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|u\{([0-9a-fA-F]{1,6})\}|(.))", re.DOTALL)
 _ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "x": "\0", "u": "\0"}
@@ -66,7 +67,7 @@ class JsonPath(NamedTuple):
 @lru_cache(_PATHS_MAX)
 def parse_path(text: str) -> JsonPath:
     """Parse a path.  Raises SqlSyntaxError, FeatureNotSupportedError."""
-    if not text.strip():
+    if not text.strip(BLANKS):
         raise InvalidTextError(f'invalid input syntax for type jsonpath: "{text}"')
     parser = _Parser(text)
     is_strict = parser.take("strict")
@@ -107,12 +108,12 @@ class _Parser:
 
     def _advance(self) -> str:
         before = self.word
-        if not self._text[self._place :].strip():
+        if not self._text[self._place :].strip(BLANKS):
             self.kind = self.word = ""
             return before
         found = _TOKEN.match(self._text, self._place)
         if found is None:
-            raise SqlSyntaxError(f'syntax error at or near "{self._text[self._place :].strip()[:20]}" of jsonpath input')
+            raise SqlSyntaxError(f'syntax error at or near "{self._text[self._place :].strip(BLANKS)[:20]}" of jsonpath input')
         self.kind, self.word = str(found.lastgroup), found[str(found.lastgroup)]
         self._place = found.end()
         if self.kind in ("based", "number"):
@@ -127,7 +128,7 @@ class _Parser:
 
     def take(self, word: str) -> bool:
         """Step over a sign or word if it comes next.  Return whether it does."""
-        if self.kind not in ("sign", "word") or self.word.lower() != word:
+        if self.kind not in ("sign", "word") or ascii_lower(self.word) != word:
             return False
         self._advance()
         return True
@@ -324,7 +325,7 @@ class _Parser:
         return -self._integer() if not self.take("+") and self.take("-") else self._integer()
 
     def _integer(self) -> int:
-        if self.kind != "number" or not self.word.isdigit() or len(self.word) > _INTEGER_DIGITS_MAX:
+        if self.kind != "number" or not is_digits(self.word) or len(self.word) > _INTEGER_DIGITS_MAX:
             raise self.error()
         return int(self._advance())
 

@@ -11,6 +11,7 @@ import msgspec
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.errors.values import PathDatetimeError
 from dsdb.sql.functions.times.from_char import read_strictly
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.builtin.timetz import TIMETZ, present_offset, time_and_offset, zoned_time
 from dsdb.sql.types.sql_type import DATE, TIME, TIMESTAMP, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.text_format import format_text, parse_text
@@ -24,7 +25,9 @@ TIME_METHODS = {"date": DATE, "time": TIME, "time_tz": TIMETZ, "timestamp": TIME
 ZONED = (TIMETZ, TIMESTAMPTZ)
 _OF_DAY = (TIME, TIMETZ)
 _ISO = re.compile(
-    r"\s*(?:(?P<date>[0-9]+-[0-9]+-[0-9]+)(?P<between>[ T])?)?\s*(?P<time>[0-9]+:[0-9]+:[0-9]+(?P<fraction>\.[0-9]+)?)?(?P<zone>.*)"
+    r"\s*(?:(?P<date>[0-9]+-\s*[0-9]+-\s*[0-9]+)(?P<between>[ T])?)?\s*"
+    r"(?P<time>[0-9]+:\s*[0-9]+:\s*[0-9]+(?P<fraction>\.[0-9]+)?)?(?P<zone>.*)",
+    re.ASCII | re.DOTALL,
 )
 _DIGITS_MAX = 6
 
@@ -80,7 +83,7 @@ def recognised(text: str, method: str) -> Moment:
         template = "YYYY-MM-DD" * bool(found["date"])
         if found["time"]:
             template += {"T": '"T"', " ": " ", None: ""}[found["between"]] + "HH24:MI:SS" + ".US" * bool(found["fraction"])
-            template += "TZ" * bool(found["zone"].strip())
+            template += "TZ" * bool(found["zone"].strip(BLANKS))
         try:
             return by_template(text, template)
         except SqlError:

@@ -16,6 +16,7 @@ import msgspec
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.json.access import as_text, elements, members
 from dsdb.sql.functions.registry import define
+from dsdb.sql.text.characters import BLANKS
 
 
 def _packed(rows: Any) -> str:
@@ -23,7 +24,7 @@ def _packed(rows: Any) -> str:
 
 
 def _kind(text: str) -> str:
-    return {"{": "object", "[": "array"}.get(text.lstrip()[0], "scalar")
+    return {"{": "object", "[": "array"}.get(text.lstrip(BLANKS)[0], "scalar")
 
 
 def _elements(shown: Callable[[str], str | None], text: str) -> str:

@@ -5,6 +5,7 @@ from typing import Any, TypeAlias
 
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError
 from dsdb.sql.functions.json.access import as_text, elements, members
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.sql_type import SqlType
@@ -25,7 +26,7 @@ def json_reader(type_: SqlType, parser: Callable[[SqlType], Callable[[str], Datu
     readers = [json_reader(part, parser, has_json_texts=has_json_texts) for part in parts]
 
     def read(text: str, base: Any) -> Datum:
-        plain, is_string = as_text(text), text.lstrip().startswith('"')
+        plain, is_string = as_text(text), text.lstrip(BLANKS).startswith('"')
         if plain is None:
             return None
         if is_string or not (fields is not None or type_.is_array):

@@ -19,6 +19,7 @@ from dsdb.sql.functions.search.conversion import JSON_SCALAR, define_configured
 from dsdb.sql.functions.search.dictionaries import dictionaries_of, is_too_long, lexeme_of
 from dsdb.sql.functions.search.matching import names, satisfies
 from dsdb.sql.functions.search.tokens import BLANK, TAG, tokens_of
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.search.documents import POSITION_MAX
 from dsdb.sql.types.search.queries import Query, Term, terms_of
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of
@@ -31,7 +32,7 @@ _POOR_ENDS = _NO_WORDS | {"sfloat", "version", "float", "int", "uint", "protocol
 _OPTION = re.compile(
     r"""[\s,]*(?:"(?P<quoted_name>[^"]*)"|(?P<name>[^\s,="][^\s=]*))\s*=\s*
     (?:E?'(?P<single>(?:[^']|''|(?!))*+)'|"(?P<double>(?:[^"]|""|(?!))*+)"|(?P<bare>[^\s'"][^\s,]*))""",
-    re.VERBOSE,
+    re.VERBOSE | re.ASCII,
 )
 
 
@@ -61,7 +62,7 @@ def _read_options(text: str) -> _Options:
             given[name.lower()] = value.lower() in ("1", "on", "true", "t", "y", "yes")
         else:
             given[name.lower()] = INT.definition.parse(value, INT) if isinstance(usual, int) else value
-    if text[at:].replace(",", "").strip():
+    if text[at:].strip(BLANKS + ","):
         raise SqlSyntaxError(f'invalid parameter list format: "{text}"')
     options = _Options(**given)
     for is_wrong, message in (

@@ -12,11 +12,12 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import check_length
 from dsdb.sql.functions.texts.strings import quote_literal
+from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
-_SPECIFIER = re.compile(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL)
+_SPECIFIER = re.compile(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL | re.ASCII)
 _HINT = 'For a single "%" use "%%".'
 
 
@@ -61,7 +62,7 @@ def _format(template: str | None, *values: str | None) -> str | None:
 def _width(text: str | None) -> int:
     if text is None:
         return 0
-    if not re.fullmatch(r"\s*[+-]?\d{1,9}\s*", text):
+    if not re.fullmatch(r"\s*[+-]?\d{1,9}\s*", text, re.ASCII):
         raise InvalidTextError(f'invalid input syntax for type integer: "{text}"')
     return int(text)
 
@@ -149,9 +150,9 @@ _UNIT_BYTES = {"": 1, "bytes": 1, **{unit.lower(): 1_024**power for power, unit 
 
 def _size_in_bytes(text: str) -> int:
     found = _SIZE.fullmatch(text)
-    if found is None or found[2].lower() not in _UNIT_BYTES:
+    if found is None or ascii_lower(found[2]) not in _UNIT_BYTES:
         raise InvalidParameterError(f'invalid size: "{text}"', hint=f"Write a number, and perhaps a unit: bytes, {', '.join(_UNITS)}.")
-    size = EXACT.multiply(Decimal(found[1]), _UNIT_BYTES[found[2].lower()]).to_integral_value(ROUND_HALF_UP)
+    size = EXACT.multiply(Decimal(found[1]), _UNIT_BYTES[ascii_lower(found[2])]).to_integral_value(ROUND_HALF_UP)
     if not -(1 << 63) <= size < 1 << 63:
         raise NumericOutOfRangeError("bigint out of range")
     return int(size)

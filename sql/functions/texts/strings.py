@@ -25,6 +25,7 @@ from dsdb.sql.functions.result_length import RESULT_CHARS_MAX, check_length
 from dsdb.sql.functions.texts.patterns.options import Options, read_options
 from dsdb.sql.functions.texts.patterns.translation import translate
 from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace, regexp_substring
+from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.types.builtin.bytea import escaped
 from dsdb.sql.types.builtin.strings import lower as lower
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT, SqlType
@@ -47,7 +48,7 @@ def _capital(char: str) -> str:
 
 
 def _initcap(text: str) -> str:
-    return re.sub(r"[^\W_]+", lambda word: upper(word[0][:1]) + lower(word[0][1:]), text)
+    return re.sub(r"[^\W_]+", lambda word: upper(word[0][:1]) + lower(word[0][1:]), text, flags=re.UNICODE)
 
 
 def _pad(text: str, length: int, fill: str, *, left: bool) -> str:
@@ -160,7 +161,7 @@ def _decode(text: str, form: str) -> bytes:
         if form == "hex":
             return bytes.fromhex(text)
         if form == "base64":
-            return base64.b64decode("".join(text.split()), validate=True)
+            return base64.b64decode("".join(split_at_blanks(text)), validate=True)
     except (ValueError, binascii.Error):
         raise InvalidParameterError(f"invalid {form} text") from None
     if form == "escape":

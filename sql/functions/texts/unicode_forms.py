@@ -7,14 +7,15 @@ from typing import Literal, cast
 
 from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
 from dsdb.sql.functions.registry import define
+from dsdb.sql.text.characters import ascii_upper
 
 _ESCAPE = re.compile(r"\\(?:(\\)|u?([0-9a-fA-F]{4})|\+([0-9a-fA-F]{6})|U([0-9a-fA-F]{8})|)")
 
 
 def _normalize(text: str, form: str = "NFC") -> str:
-    if form.upper() not in ("NFC", "NFD", "NFKC", "NFKD"):
+    if ascii_upper(form) not in ("NFC", "NFD", "NFKC", "NFKD"):
         raise InvalidParameterError(f"invalid normalization form: {form}")
-    return unicodedata.normalize(cast(Literal["NFC"], form.upper()), text)
+    return unicodedata.normalize(cast(Literal["NFC"], ascii_upper(form)), text)
 
 
 def _unescaped(escape: re.Match[str]) -> str:

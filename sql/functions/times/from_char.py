@@ -20,6 +20,7 @@ from typing import NamedTuple
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidDatetimeError
 from dsdb.sql.errors.values import ZoneOffsetError
 from dsdb.sql.functions.registry import define
+from dsdb.sql.text.characters import BLANKS, ascii_lower, is_digits
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
@@ -118,11 +119,11 @@ def _parts_of(template: str) -> tuple[_Part, ...]:
 
 
 def _begins_with_digit(part: _Part) -> bool:
-    return part.word != "TZH" and _WORDS[part.word].digits > 0 if part.word else part.text.isdigit()
+    return part.word != "TZH" and _WORDS[part.word].digits > 0 if part.word else is_digits(part.text)
 
 
 def _is_separator(character: str) -> bool:
-    return character.isspace() or (character.isascii() and character.isprintable() and not character.isalnum())
+    return character in BLANKS or (character.isascii() and character.isprintable() and not character.isalnum())
 
 
 class _Reading:
@@ -158,7 +159,7 @@ class _Reading:
 
     def _skip_blanks(self) -> int:
         begin = self._at
-        while self._text[self._at : self._at + 1].isspace():
+        while self._at < len(self._text) and self._text[self._at] in BLANKS:
             self._at += 1
         return self._at - begin
 
@@ -187,7 +188,7 @@ class _Reading:
             self._at += 2 * part.is_ordinal
 
     def _read_name(self, part: _Part) -> int:
-        names, rest = _WORDS[part.word].names, self._text[self._at : self._at + 10].lower()
+        names, rest = _WORDS[part.word].names, ascii_lower(self._text[self._at : self._at + 10])
         name = max((name for name in names if rest.startswith(name)), key=len, default=None)
         if name is None:
             raise InvalidDatetimeError(f'invalid value "{self._text[self._at :].split(" ")[0]}" for "{part.text}"')
@@ -301,7 +302,7 @@ class _StrictReading(_Reading):
                 self._at += 1
             else:
                 raise InvalidDatetimeError(f'unmatched format {"separator" if part.is_separator else "character"} "{part.text}"')
-        if self._text[self._at :].strip():
+        if self._text[self._at :].strip(BLANKS):
             raise InvalidDatetimeError("trailing characters remain in input string after datetime format")
 
     def _read_zone(self, part: _Part) -> None:

@@ -19,6 +19,7 @@ from dsdb.sql.functions.infinite_times import FINITE_ONLY, INFINITIES, with_infi
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import TYPE_CODES, define
 from dsdb.sql.functions.times import usual_values
+from dsdb.sql.text.characters import ascii_lower, split_at_blanks
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
@@ -49,7 +50,7 @@ _NO_INFINITY = "EXTRACT of an infinite time is supported only for a literal; dat
 
 def field_named(name: str) -> str:
     """Return the canonical name of a field."""
-    return UNITS.get(name.lower(), name.lower())
+    return UNITS.get(ascii_lower(name), ascii_lower(name))
 
 
 def _century(year: int, span: int) -> int:
@@ -182,7 +183,7 @@ FIELD_NAMES = sorted({*_FIELDS[TypeName.TIMESTAMP], "timezone", "timezone_hour",
 
 def _known_field(name: str, fields: str, type_name: str) -> str:
     """Return the canonical name of a field, if it is among some that blanks separate."""
-    if (field := field_named(name)) in fields.split():
+    if (field := field_named(name)) in split_at_blanks(fields):
         return field
     if field in FIELD_NAMES or field in _UNSUPPORTED:
         raise FeatureNotSupportedError(f'unit "{name}" not supported for type {type_name}')

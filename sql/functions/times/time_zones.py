@@ -15,6 +15,7 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.times import usual_values, zone_columns
 from dsdb.sql.functions.times.general import make_timestamp, truncate
 from dsdb.sql.functions.times.to_char import ShownZone, to_char
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 from dsdb.sql.types.styles.date_styles import iso_in_zone
@@ -130,7 +131,7 @@ def cast_items(cast: Callable[[str, Any], Any], zone: str, items: Array) -> Arra
 
 def _zone_or_offset(name: str) -> TimeZone:
     """Return the zone of make_timestamptz, in which +03 is east of Greenwich, as in a literal and unlike in AT TIME ZONE."""
-    if name[:1].isdigit():
+    if is_digits(name[:1]):
         hint = 'Numeric time zones must have "-" or "+" as first character.'
         raise InvalidParameterError(f'invalid input syntax for type numeric time zone: "{name}"', hint=hint)
     try:

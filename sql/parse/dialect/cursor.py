@@ -15,6 +15,7 @@ from dsdb.sql.parse.dialect.tokenizer import keyword
 from dsdb.sql.parse.text_limits import check_depth
 from dsdb.sql.parse.trees import at_offsets
 from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.text.characters import ascii_upper, is_digits
 from dsdb.sql.text.keywords import FUNCTION_NAMES, RESERVED, TOLERATED, word_set
 
 T = TypeVar("T")
@@ -73,7 +74,7 @@ class Cursor(sqlglot.Parser):
 
     def peek_value(self) -> str:
         """Return the next token in upper case and without quotes, or "" at the end: an option's value may be a word or a string."""
-        return self.tokens[self.index].text.upper() if self.peek() else ""
+        return ascii_upper(self.tokens[self.index].text) if self.peek() else ""
 
     def kind(self, ahead: int = 0) -> TokenType | None:
         """Return the type of the next token, or of a later one; None at the end."""
@@ -172,7 +173,7 @@ class Cursor(sqlglot.Parser):
 
     def integer(self) -> int:
         """Take a number without sign or fraction, which may be in quotes."""
-        if not self.peek_value().isdecimal():
+        if not is_digits(self.peek_value()):
             raise self.error()
         self.index += 1
         return int(self.tokens[self.index - 1].text)

@@ -6,6 +6,7 @@ Not here: the binary form, which names the oid of the items' type (`dsdb.protoco
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.types.array_format import items_of_text, text_of_items
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import INT2VECTOR, OIDVECTOR, Conversion, SqlType, TypeDefinition, TypeName, define_types
@@ -90,7 +91,7 @@ class _Vector(_Array):
         return INT2VECTOR if self.name is TypeName.INT2VECTOR else OIDVECTOR
 
     def parse(self, text: str, type_: SqlType) -> Datum:
-        return tuple([_item(type_).definition.parse(word, _item(type_)) for word in text.split()])
+        return tuple([_item(type_).definition.parse(word, _item(type_)) for word in split_at_blanks(text)])
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return lambda items: " ".join(map(str, items))

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, TypeName, define_casts, define_types, invalid_text
-from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.storage.datum import Datum, Kind
 
 BOOLEANS = dict.fromkeys(("t", "tr", "tru", "true", "y", "ye", "yes", "on", "1"), True)

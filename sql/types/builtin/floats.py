@@ -8,10 +8,10 @@ from decimal import Decimal
 from typing import Any
 
 from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.builtin.integers import casts_of_numbers
 from dsdb.sql.types.sql_type import Conversion, SqlType, TypeDefinition, TypeName, define_casts, define_types, invalid_text
 from dsdb.sql.types.styles.formats import Formats
-from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum, Kind
 

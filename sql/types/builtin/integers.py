@@ -8,6 +8,7 @@ from decimal import ROUND_HALF_UP, Decimal
 from typing import Any
 
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.sql_type import (
     BIGINT,
     OBJECT_NAMES,
@@ -21,7 +22,6 @@ from dsdb.sql.types.sql_type import (
     define_types,
     invalid_text,
 )
-from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum, Kind
 
@@ -79,7 +79,7 @@ class _Oid(_Integer):
     column_type = BIGINT
 
     def __init__(self, name: TypeName, entry: str) -> None:
-        super().__init__(name, entry.split()[0], entry, "BIGINT", ">I", 9)
+        super().__init__(name, entry.partition(" ")[0], entry, "BIGINT", ">I", 9)
         self.width, self.engine_pattern = 8, "[0-9]{1,9}"
 
     def parse(self, text: str, type_: SqlType) -> int:

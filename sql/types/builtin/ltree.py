@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NameTooLongError, ProgramLimitError, SqlSyntaxError
+from dsdb.sql.text.characters import WORD_BLANKS
 from dsdb.sql.types.builtin.strings import lower
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types
@@ -112,7 +113,7 @@ def _count(digits: str) -> int:
 def terms_of(text: str) -> tuple[Word | str, ...]:
     """Parse an LTXTQUERY into its words and operators, each operator after its operands.  Raises as `checked_path` does."""
     terms, waiting, wants_operand = list[Word | str](), ["("], True
-    for token in [*re.findall(r"[!&|()]|[^\s!&|()]+", text), ")"]:
+    for token in [*re.findall(f"[!&|()]|[^{WORD_BLANKS}!&|()]+", text), ")"]:
         if not waiting or wants_operand == (token in ("&", "|", ")")):
             raise _syntax_error("ltxtquery", text)
         if token in ("!", "("):

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, TypeName, define_casts, define_types, invalid_text
 from dsdb.storage.datum import Datum
 
@@ -12,8 +13,8 @@ ADDRESS_BYTES = 6
 _SEPARATED = ("x:x:x:x:x:x", "x-x-x-x-x-x")
 _GROUPED = ("xxx:xxx", "xxx-xxx", "xx.xx.xx", "xx-xx-xx", "xxxxxx")
 _FORMS = (
-    *[form.replace("x", "([0-9a-f]++)") for form in _SEPARATED],
-    *[form.replace(".", r"\.").replace("x", "([0-9a-f]{1,2}+)") for form in _GROUPED],
+    *[form.replace("x", r"\s*([0-9a-f]++)") for form in _SEPARATED],
+    *[form.replace(".", r"\.").replace("x", r"\s*([0-9a-f]{1,2}+)") for form in _GROUPED],
 )
 """The spellings that PostgreSQL reads, with a group for each byte."""
 _LONG_FORM = re.compile(r"[0-9a-f]{2}(?:[:.-]?[0-9a-f]{2}){5}(?:(?:[:.-]?[0-9a-f]{2}){2})?[:.-]?")
@@ -25,8 +26,8 @@ class _MacAddress(TypeDefinition):
     engine_pattern = "[0-9a-f]{2}(:[0-9a-f]{2}){5}"
 
     def parse(self, text: str, type_: SqlType) -> str:
-        word = text.strip().lower()
-        found = next(filter(None, (re.fullmatch(form, word) for form in _FORMS)), None)
+        word = text.strip(BLANKS).lower()
+        found = next(filter(None, (re.fullmatch(form, word, re.ASCII) for form in _FORMS)), None)
         if found is None:
             raise invalid_text(text, type_)
         numbers = [int(digits, 16) for digits in found.groups()]
@@ -45,7 +46,7 @@ class _LongMacAddress(_MacAddress):
     engine_pattern = "[0-9a-f]{2}(:[0-9a-f]{2}){7}"
 
     def parse(self, text: str, type_: SqlType) -> str:
-        word = text.strip().lower()
+        word = text.strip(BLANKS).lower()
         if not _LONG_FORM.fullmatch(word) or len(set(word) & set(":.-")) > 1:
             raise invalid_text(text, type_)
         return _long_address_of(bytes.fromhex(re.sub("[:.-]", "", word)))

@@ -15,6 +15,7 @@ from decimal import ROUND_HALF_UP, Context, Decimal, InvalidOperation
 from typing import Any
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, NumericOutOfRangeError
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.builtin.integers import DIGITS, PREFIXED_INTEGER, casts_of_numbers
 from dsdb.sql.types.sql_type import (
     LENGTH_BYTES,
@@ -27,7 +28,6 @@ from dsdb.sql.types.sql_type import (
     define_types,
     invalid_text,
 )
-from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum, Kind
 

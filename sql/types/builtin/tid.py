@@ -14,7 +14,7 @@ from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_ty
 from dsdb.storage.datum import Datum
 
 TID = SqlType(TypeName.TID)
-_TEXT = re.compile(r"\s*\(\s*0*([0-9]{1,10}),\s*0*([0-9]{1,99000})\)\s*")
+_TEXT = re.compile(r"\s*\(\s*0*([0-9]{1,10}),\s*0*([0-9]{1,99000})\)\s*", re.ASCII)
 _BINARY = struct.Struct("!IH")
 _ENGINE_KEY = "encode(lpad(substr(split_part({0}, ',', 1), 2), 10, '0') || lpad(CAST(length({0}) AS VARCHAR), 5, '0') || {0})"
 

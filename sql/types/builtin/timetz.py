@@ -35,7 +35,7 @@ from dsdb.storage.datum import DAY_MICROSECONDS, Datum
 
 TIMETZ = SqlType(TypeName.TIMETZ)
 _OFFSET_END = 16 * HOUR_MICROSECONDS
-_PARTS = re.compile(r"(\d\d):(\d\d):(\d\d)\.?(\d*)([+-])(\d\d):?(\d*):?(\d*)")
+_PARTS = re.compile(r"(\d\d):(\d\d):(\d\d)\.?(\d*)([+-])(\d\d):?(\d*):?(\d*)", re.ASCII)
 _USUAL = r"(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{0,5}[1-9])?(?:\+00|[+-](?:0[1-9]|1[0-5]))"
 """Matches texts that are values as they stand."""
 _is_usual = re.compile(_USUAL).fullmatch

@@ -24,16 +24,16 @@ from dsdb.sql.errors import (
     NumericOutOfRangeError,
     ProgramLimitError,
 )
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.builtin.floats import format_real
 from dsdb.sql.types.sql_type import Cast, CastContext, Conversion, SqlType, TypeDefinition, TypeName, define_casts, define_types
-from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum, Kind
 
 DIMENSIONS_MAX = 16_000
 _HEADER = struct.Struct(">hh")
 """Of the binary form: the dimensions, and 0."""
-_NUMBER = re.compile(r"[+-]?(?:(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:e[+-]?[0-9]+)?|infinity|inf|nan)", re.IGNORECASE)
+_NUMBER = re.compile(r"[+-]?(?:(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:e[+-]?[0-9]+)?|infinity|inf|nan)", re.IGNORECASE | re.ASCII)
 _FEW_ITEMS = 8
 """Up to so many items are printed faster one by one."""
 _PLAIN_MIN, _PLAIN_MAX = 1.0001e-4, 1e6
@@ -49,7 +49,7 @@ class VectorType(TypeDefinition):
     extension = "vector"
 
     def __init__(self, name: TypeName, entry: str, letter: str) -> None:
-        super().__init__(name, entry.split()[0], entry)
+        super().__init__(name, entry.partition(" ")[0], entry)
         self.letter, self.item_bytes = letter, struct.calcsize(letter)
 
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeAlias
 
 from dsdb.sql.errors import InvalidDataError, InvalidTextError
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.key_forms import key_form
 from dsdb.sql.types.ranges.spans import GREATEST, LEAST, Cut, Span, Spans, merged
 from dsdb.sql.types.ranges.values import EMPTY, Multirange, Range, quoted_bound
@@ -27,14 +28,13 @@ Writer: TypeAlias = Callable[[Any], str]
 
 _VALUES_CACHED_MAX = 256
 """For each type.  One operand of most operators is the same for all rows."""
-_BLANKS = " \t\n\r\f\v"
 _USUAL = re.compile(r'[(\[](?:"([^"\\]*)"|([^"\\,)\]]+))?,(?:"([^"\\]*)"|([^"\\,)\]]+))?[)\]]')
 """Matches a range without escapes."""
 _BOUND = re.compile(r'(?:[^,)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
 _ESCAPES = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|""|(?!))*+)"', re.DOTALL)
 _QUOTED_ESCAPES = re.compile(r'[\\"](.)', re.DOTALL)
 _ITEM = re.compile(
-    rf'[{_BLANKS}]*+(empty|[(\[](?:[^)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+[)\]])[{_BLANKS}]*+', re.DOTALL | re.IGNORECASE
+    rf'[{BLANKS}]*+(empty|[(\[](?:[^)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+[)\]])[{BLANKS}]*+', re.DOTALL | re.IGNORECASE | re.ASCII
 )
 _IS_EMPTY, _HAS_LOWER, _HAS_UPPER, _NO_LOWER, _NO_UPPER = 1, 2, 4, 8, 16
 """The flags of the binary form."""
@@ -88,7 +88,7 @@ class RangeForms:
         return self._parse_range(text, read or self._read)
 
     def _parse_range(self, text: str, read: Reader) -> Spans:
-        word = text.strip(_BLANKS)
+        word = text.strip(BLANKS)
         if (found := _USUAL.fullmatch(word)) is not None:
             lower, upper = found[2] or found[1], found[4] or found[3]
         elif word.lower() == EMPTY:
@@ -173,14 +173,14 @@ def _unescaped(found: re.Match[str]) -> str:
 
 def _items(text: str) -> list[str]:
     """Return the texts of the ranges in a multirange.  Raises InvalidTextError."""
-    word, items, at = text.strip(_BLANKS), list[str](), 1
+    word, items, at = text.strip(BLANKS), list[str](), 1
     if not word.startswith("{"):
         raise _malformed("multirange", text, "Missing left brace.")
-    if (rest := word[1:].lstrip(_BLANKS)).startswith("}"):
+    if (rest := word[1:].lstrip(BLANKS)).startswith("}"):
         at = len(word) - len(rest) + 1
     while word[at - 1] != "}":
         found = _ITEM.match(word, at)
-        if found is None and word[at:].lstrip(_BLANKS)[:1] not in "[(":
+        if found is None and word[at:].lstrip(BLANKS)[:1] not in "[(":
             raise _malformed("multirange", text, "Expected range start.")
         if found is None or found.end() == len(word):
             raise _malformed("multirange", text, "Unexpected end of input.")

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
+from dsdb.sql.text.characters import WORD_BLANKS
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types
 from dsdb.storage.datum import Datum
@@ -25,9 +26,13 @@ _SUFFIXES = ("", "C", "B", "A")
 _WEIGHT_SHIFT = 14
 QUOTED = r"'(?P<quoted>(?:[^'\\]|''|\\.|(?!))++)'"
 """Matches a lexeme in quotes."""
-_ENTRY = re.compile(rf"\s*(?:{QUOTED}|(?P<bare>(?:[^\s'\\]|\\.)(?:[^\s:\\]|\\.|(?!))*+))(?::(?P<places>\S*))?", re.DOTALL | re.ASCII)
+_ENTRY = re.compile(
+    rf"[{WORD_BLANKS}]*(?:{QUOTED}|(?P<bare>(?:[^{WORD_BLANKS}'\\]|\\.)(?:[^{WORD_BLANKS}:\\]|\\.|(?!))*+))"
+    rf"(?::(?P<places>[^{WORD_BLANKS}]*))?",
+    re.DOTALL,
+)
 _PLACE = re.compile(r"([0-9]++)[0-9dD]*+(?:([a-cA-C*])[0-9]*+)?")
-_CANONICAL_ENTRY = re.compile(r"'((?:[^']|''|(?!))++)'(?::(\S+))?")
+_CANONICAL_ENTRY = re.compile(r"'((?:[^']|''|(?!))++)'(?::([^ ]+))?")
 
 
 def quoted_lexeme(lexeme: str) -> str:
@@ -111,7 +116,7 @@ class _Document(TypeDefinition):
             if (size := len(lexeme.encode())) > LEXEME_BYTES_MAX:
                 raise ProgramLimitError(f"word is too long ({size} bytes, max {LEXEME_BYTES_MAX} bytes)")
             lexemes.setdefault(lexeme, []).extend(() if found["places"] is None else _read_places(found["places"], text))
-        if rest := text[at:].strip():
+        if rest := text[at:].strip(WORD_BLANKS):
             raise SqlSyntaxError(f'{"there is no escaped character" if rest == chr(92) else "syntax error in tsvector"}: "{text}"')
         return document_of({lexeme: ordered_places(places) for lexeme, places in lexemes.items()})
 

@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
+from dsdb.sql.text.characters import WORD_BLANKS
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX, QUOTED, WEIGHTS, unescaped
 from dsdb.sql.types.search.queries import AND, NOT, OR, PHRASE, PRECEDENCE, Query, Term, checked_distance, joined, negation
 
@@ -20,13 +21,16 @@ Analyzer: TypeAlias = Callable[[str], Sequence[str | None]]
 _Token: TypeAlias = Term | tuple[str, int]
 """An operand as it is written, or an operator or parenthesis with a distance."""
 
+_ENDS = f"{WORD_BLANKS}!&|()<"
+"""The characters that end an operand."""
 _OPERAND = re.compile(
-    rf"\s*(?:(?P<sign>[!(])|(?:{QUOTED}|(?P<bare>(?:[^\s'\\:!&|()<]|\\.)(?:[^\s\\:!&|()<]|\\.|(?!))*+))(?::(?P<marks>[a-dA-D*]*))?)",
-    re.DOTALL | re.ASCII,
+    rf"[{WORD_BLANKS}]*(?:(?P<sign>[!(])|(?:{QUOTED}|(?P<bare>(?:[^'\\:{_ENDS}]|\\.)(?:[^\\:{_ENDS}]|\\.|(?!))*+))"
+    r"(?::(?P<marks>[a-dA-D*]*))?)",
+    re.DOTALL,
 )
-_OPERATOR = re.compile(r"\s*(?:(?P<sign>[&|)])|<(?P<distance>-|[0-9]+)>(?=.))", re.DOTALL | re.ASCII)
-_WEB_OPERAND = re.compile(r'[\s!&|()<]*+(?:(?P<sign>-)|"(?P<phrase>[^"]*)"?|(?P<bare>.[^\s!&|()<":]*))', re.DOTALL)
-_WEB_OPERATOR = re.compile(r"[\s!&|()<]*+(?:(?P<or>[oO][rR])(?=[^\w-]\s*\S)|(?=.))", re.DOTALL)
+_OPERATOR = re.compile(f"[{WORD_BLANKS}]*(?:(?P<sign>[&|)])|<(?P<distance>-|[0-9]+)>(?=.))", re.DOTALL)
+_WEB_OPERAND = re.compile(f'[{_ENDS}]*+(?:(?P<sign>-)|"(?P<phrase>[^"]*)"?|(?P<bare>.[^{_ENDS}":]*))', re.DOTALL)
+_WEB_OPERATOR = re.compile(rf"[{_ENDS}]*+(?:(?P<or>[oO][rR])(?=[^\w-][{WORD_BLANKS}]*+.)|(?=.))", re.DOTALL | re.UNICODE)
 
 
 class _Part(NamedTuple):
@@ -79,7 +83,7 @@ def _tokens(text: str) -> Iterator[_Token]:
         else:
             yield PHRASE, 1 if found["distance"] == "-" else checked_distance(int(found["distance"].lstrip("0")[:6] or 0))
             wants_operand = True
-    if rest := text[at:].strip():
+    if rest := text[at:].strip(WORD_BLANKS):
         raise SqlSyntaxError(f'{"there is no escaped character" if rest == chr(92) else "syntax error in tsquery"}: "{text}"')
     if wants_operand and at:
         raise SqlSyntaxError(f'no operand in tsquery: "{text}"')

@@ -9,6 +9,7 @@ Not here: which types depend on them (`TypeDefinition.writer_in` and `reader_in`
 from typing import NamedTuple
 
 from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.times.time_zone import UTC, TimeZone, time_zone
 
 FORMAT_SETTINGS = ("timezone", "bytea_output", "datestyle", "intervalstyle", "extra_float_digits")
@@ -55,7 +56,7 @@ def read_date_style(text: str, present: str = DEFAULT_FORMATS.dates, default: st
 
     Raises: InvalidParameterError.
     """
-    words = [word.strip().strip('"').lower() for word in text.split(",")] if text.strip() else []
+    words = [word.strip(BLANKS).strip('"').lower() for word in text.split(",")] if text.strip(BLANKS) else []
     words = [next(filter(word.startswith, _PREFIXES), word) for word in words]
     styles, orders = ({names[word] for word in words if word in names} for names in (_STYLES, _ORDERS))
     unknown = [word for word in words if word not in (*_STYLES, *_ORDERS, "default")]

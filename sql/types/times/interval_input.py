@@ -12,9 +12,9 @@ Not here: splitting a text into fields (`time_fields`), the messages of errors (
 import math
 import re
 
+from dsdb.sql.text.characters import BLANKS, ascii_lower
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, MINUTE_MICROSECONDS, SECOND_MICROSECONDS
 from dsdb.sql.types.times.time_fields import (
-    BLANKS,
     UNITS,
     BadFormatError,
     FieldKind,
@@ -86,7 +86,7 @@ def read_interval(text: str, default_unit: str, *, is_minutes: bool, is_standard
 
     Raises: BadFormatError, FieldOverflowError.
     """
-    word = text.strip(BLANKS).lower()
+    word = ascii_lower(text.strip(BLANKS))
     if word.startswith(("p", "-p")):
         return _read_iso(word.removeprefix("-")[1:]).interval(is_negated=word[0] == "-")
     total, seen, unit, is_ago = _Sum(), set[str](), default_unit, False
@@ -117,7 +117,7 @@ def _add_clock(total: _Sum, field: str, is_minutes: bool) -> frozenset[str]:
     return _SECONDS | {"hour", "minute"}
 
 
-_NUMBER = re.compile(r"([+-]?)(\d*)(?:(\.\d*)|-(-?\d+|))?")
+_NUMBER = re.compile(r"([+-]?)(\d*)(?:(\.\d*)|-(-?\d+|))?", re.ASCII)
 
 
 def _add_number(total: _Sum, field: str, unit: str) -> tuple[frozenset[str], str]:

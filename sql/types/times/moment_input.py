@@ -16,6 +16,7 @@ from collections.abc import Sequence
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.errors.values import ZoneOffsetError
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
     JULIAN_EPOCH,
@@ -121,7 +122,7 @@ class MomentText:
             self._read_clock(text)
         elif self._is_date(fields, at):
             self._read_date(text)
-        elif kind is FieldKind.DATE and text[0].isdigit():
+        elif kind is FieldKind.DATE and is_digits(text[0]):
             self._read_digits_with_offset(text)
         elif kind is FieldKind.DATE:
             zone = named_zone(text)
@@ -196,7 +197,7 @@ class MomentText:
             else:
                 self._read_digits(text, is_time=True)
             return
-        found = re.fullmatch(r"(\d*)(?:(\.\d*)|(-.*))?", text)
+        found = re.fullmatch(r"(\d*)(?:(\.\d*)|(-.*))?", text, re.ASCII)
         if found is None or (found[2] and label not in ("julian", "second")) or (found[3] and label != "julian"):
             raise BadFormatError
         number, fraction = _number(found[1] or "0"), read_fraction(found[2] or "")
@@ -218,8 +219,8 @@ class MomentText:
 
     def _read_date(self, text: str) -> None:
         """Read a date in one field, such as 1999-01-08 or 08-jan-99.  The name of a month counts first."""
-        pieces = re.findall(r"\d+|[a-z]+", text)
-        if re.search(r"[^a-z\d]{2}$", text):
+        pieces = re.findall("[0-9]+|[a-z]+", text)
+        if re.search("[^a-z0-9]{2}$", text):
             raise BadFormatError
         names = [piece for piece in pieces if piece.isalpha()]
         for name in names:
@@ -227,7 +228,7 @@ class MomentText:
                 raise BadFormatError
             self._set(month=_MONTHS[name])
         for piece in pieces:
-            if piece.isdigit():
+            if is_digits(piece):
                 self._read_part_of_date(piece, has_month_name=bool(names))
         if self._parts.keys() - {"zone", "weekday", "day_of_year"} != _DATE:
             raise BadFormatError
@@ -262,7 +263,7 @@ class MomentText:
     def _read_digits(self, text: str, *, is_time: bool) -> None:
         """Read a date or a time without separators: 19990108, 990108, 040506.789 or 0405."""
         digits, point, fraction = text.partition(".")
-        if not digits.isdigit():
+        if not is_digits(digits):
             raise BadFormatError
         if not is_time and not point and len(digits) >= 6 and not self._parts.keys() >= _DATE:
             self._set(year=_number(digits[:-4]), month=int(digits[-4:-2]), day=int(digits[-2:]))

@@ -12,8 +12,8 @@ import re
 from collections.abc import Container
 from typing import NamedTuple
 
-BLANKS = " \t\n\v\f\r"
-"""White space that is allowed around a value: only ASCII's."""
+from dsdb.sql.text.characters import BLANKS, split_at_blanks
+
 MONTH_NAMES: tuple[str, ...] = ("january", "february", "march", "april", "may", "june")
 MONTH_NAMES += ("july", "august", "september", "october", "november", "december")
 DAY_NAMES = ("sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday")
@@ -86,9 +86,9 @@ _FORMS = (
     (FieldKind.WORD, r"(?:[+-]\s*)?[a-z]+"),
 )
 """The first form that fits wins."""
-_FIELD = re.compile("|".join(f"(?P<f{number}>{form})" for number, (_, form) in enumerate(_FORMS)))
+_FIELD = re.compile("|".join(f"(?P<f{number}>{form})" for number, (_, form) in enumerate(_FORMS)), re.ASCII)
 _SEPARATORS = re.compile(r"""[ \t\n\v\f\r!-*,/:-@\[-`{-~]*""")
-_NAME_REST = re.compile(r"[-/.+\d][-/.+_:a-z\d]*")
+_NAME_REST = re.compile(r"[-/.+\d][-/.+_:a-z\d]*", re.ASCII)
 
 
 def split_fields(text: str, words: Container[str]) -> list[Field]:
@@ -109,7 +109,7 @@ def split_fields(text: str, words: Container[str]) -> list[Field]:
         rest = _NAME_REST.match(text, end) if text[at].isalpha() else None
         if rest is not None and (text[end] in "-/." or found[0] not in words):
             kind, end = FieldKind.DATE, rest.end()
-        fields.append(Field(kind, "".join(text[at:end].split())))
+        fields.append(Field(kind, "".join(split_at_blanks(text[at:end]))))
         at = end
     return fields
 
@@ -119,7 +119,7 @@ def _end_of_separators(text: str, at: int) -> int:
     return at if found is None else found.end()
 
 
-_CLOCK = re.compile(r"(\d+):(\d*)(?::(\d*))?(\.\d*)?")
+_CLOCK = re.compile(r"(\d+):(\d*)(?::(\d*))?(\.\d*)?", re.ASCII)
 
 
 def read_clock(text: str, *, is_minutes: bool = False) -> tuple[int, int, int, int]:

@@ -19,6 +19,7 @@ import zoneinfo
 from functools import lru_cache
 
 from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
     MINUTE_MICROSECONDS,
@@ -35,7 +36,7 @@ _MICROSECOND = datetime.timedelta(microseconds=1)
 _EPOCH = datetime.datetime(1970, 1, 1)
 _FIRST, _LAST = -62_000_000_000 * SECOND_MICROSECONDS, 253_000_000_000 * SECOND_MICROSECONDS
 """The times between which `datetime` can compute, with some days to spare."""
-_POSIX = re.compile(r"(?:<([a-z0-9:+-]*)>|([a-z]*))([+-]?)(\d{1,3})(?::(\d\d))?(?::(\d\d))?", re.IGNORECASE)
+_POSIX = re.compile(r"(?:<([a-z0-9:+-]*)>|([a-z]*))([+-]?)(\d{1,3})(?::(\d\d))?(?::(\d\d))?", re.IGNORECASE | re.ASCII)
 _HOURS_MAX = 167
 _POSIX_SUMMER = re.compile(
     r"([a-z]{3,8}|<[a-z0-9+-]{3,8}>)[+-]?\d\d?(?::\d\d){0,2}([a-z]{3,8}|<[a-z0-9+-]{3,8}>)(?:[+-]?\d\d?(?::\d\d){0,2})?"
@@ -155,7 +156,7 @@ def time_zone(name: str) -> TimeZone:
 
     Raises InvalidParameterError.
     """
-    found = abbreviated_zone(name.lower()) or named_zone(name.removeprefix(":"))
+    found = abbreviated_zone(ascii_lower(name)) or named_zone(name.removeprefix(":"))
     if found is None:
         raise InvalidParameterError(f'time zone "{name}" not recognized')
     return found
@@ -175,7 +176,7 @@ def named_zone(name: str) -> TimeZone | None:
     """Return a zone of the database, or one in POSIX's form, as SET TIME ZONE takes it; None for any other name."""
     if name.lower() in ("utc", "gmt"):
         return TimeZone(name.upper())
-    known = _known_names().get(name.lower())
+    known = _known_names().get(ascii_lower(name))
     if known is not None:
         return TimeZone(known, rules=zoneinfo.ZoneInfo(known))
     if (found := _POSIX_SUMMER.fullmatch(name)) is not None:

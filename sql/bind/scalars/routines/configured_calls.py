@@ -27,6 +27,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
 from dsdb.sql.functions.search.dictionaries import value_of_mapping
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG, configuration_named
 from dsdb.sql.types.sql_type import TEXT
@@ -55,7 +56,7 @@ def _bind_configuration(node: exp.Expr, binder: Binder) -> exp.Expr:
     is_name = is_unknown(value) or (is_cast and type_of(value).is_text)
     if is_constant(value) and (is_name or type_of(value).is_integer):
         if (found := names.configuration_in_text(text := str(constant_of(value) or ""))) is not None:
-            names.check_usage(() if text.isdecimal() else name_parts(text), binder.context.access)
+            names.check_usage(() if is_digits(text) else name_parts(text), binder.context.access)
             note_type(position_of(value), REGCONFIG)
             return constant(value_of_mapping(found.mapping), REGCONFIG)
     elif is_name and not binder.context.is_fixed and (own := names.configurations()):

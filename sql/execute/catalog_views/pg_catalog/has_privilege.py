@@ -19,6 +19,7 @@ from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import InvalidCatalogNameError, InvalidParameterError, UndefinedColumnError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, USER_OID, Relation, Shown
+from dsdb.sql.text.characters import BLANKS, ascii_upper
 from dsdb.sql.text.names import name_parts
 
 _TABLE_RIGHTS = "SELECT INSERT UPDATE DELETE TRUNCATE REFERENCES TRIGGER"
@@ -113,12 +114,12 @@ def _access(shown: Shown, user: int | str) -> Access:
 def _wanted(kind: str, text: str) -> _Wanted:
     """Read a list of rights, each with whether it must be grantable.  Raises InvalidParameterError."""
     found: _Wanted = []
-    for part in text.upper().split(","):
-        name = part.strip().removesuffix(_OPTION)
+    for part in ascii_upper(text).split(","):
+        name = part.strip(BLANKS).removesuffix(_OPTION)
         if kind in _KNOWN and name not in _KNOWN[kind].split():
             raise InvalidParameterError(f'unrecognized privilege type: "{text}"')
         right = Right.__members__.get("TEMPORARY" if name == "TEMP" else name, EVERY_RIGHT)
-        found.append((right, part.strip().endswith(_OPTION)))
+        found.append((right, part.strip(BLANKS).endswith(_OPTION)))
     return found
 
 
