@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications figures bench everyday migrations crash damage chaos soak chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives cliffs text-forms regress isolation applications figures bench everyday migrations crash damage chaos soak chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -190,6 +190,10 @@ differential: $(STAMP)
 	$(BIN)/python -m tests.differential.pg_dump $(if $(SEED),--first $(SEED))
 	$(BIN)/python -m tests.differential.compare_queries --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
 	$(BIN)/python -m tests.differential.pitfalls --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
+
+# make text-forms [MINUTES=5] [SEED=1]: the texts of all types, as literals and parameters, beside PostgreSQL
+text-forms: $(STAMP)
+	$(BIN)/python -m tests.differential.text_forms --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 
 # make cliffs [MINUTES=5] [SEED=1] [ROWS=30000]: statements for which dsdb reads far more rows than PostgreSQL
 cliffs: $(STAMP)

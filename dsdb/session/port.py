@@ -29,6 +29,15 @@ class StatementPort(Protocol):
     ) -> Result:
         """Run a statement.  `begin` selects the kind of transaction to begin if none is open."""
 
+    async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
+        """Return the user's type that each oid stands for; UNKNOWN if the session's database has none."""
+
+    async def convert(self, session: SessionState, given: Parameter, target: SqlType) -> Parameter:
+        """Convert a parameter as an assignment does, which checks the constraints of domains."""
+
+    def now(self, session: SessionState) -> int:
+        """Return the value that now() would have in a statement of a session."""
+
     def cursor_of(self, result: Result) -> Cursor:
         """Return a cursor over the rows of a result, for a client that reads them in steps."""
 

@@ -93,6 +93,18 @@ class StatementSlots:
         """Return the types of a statement's parameters and the columns of its result."""
         return await self._executor.describe(session, statement, types)
 
+    async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
+        """Return the user's type that each oid stands for."""
+        return await self._executor.find_types(session, oids)
+
+    async def convert(self, session: SessionState, given: Parameter, target: SqlType) -> Parameter:
+        """Convert a parameter as an assignment does."""
+        return await self._executor.convert(session, given, target)
+
+    def now(self, session: SessionState) -> int:
+        """Return the value that now() would have in a statement of a session."""
+        return self._executor.now(session)
+
     async def end(self, session: SessionState) -> None:
         """Roll back the open transaction of a session that ends."""
         await self._executor.end(session)

@@ -21,7 +21,7 @@ from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, 
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, RoleDescriptor
 from dsdb.sql.types.collation import built_in_oid
-from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of
 
 FIRST_OID = 16_384
@@ -80,12 +80,6 @@ def type_oid(type_: SqlType) -> int:
 def row_type_oid(number: int) -> int:
     """Return the oid of the composite type with an id, or of the row type of the table with it."""
     return _ROW_TYPES_FROM + number % _KIND_OIDS
-
-
-def declared_row_type(oid: int) -> SqlType | None:
-    """Return a type that has only the id of the rows, or arrays of them, that an oid may stand for; None if it cannot."""
-    row = SqlType(TypeName.RECORD, fields=RowFields((), (), oid % _KIND_OIDS))
-    return next((each for each in (row, array_of(row)) if row.row_type_id and type_oid(each) == oid), None)
 
 
 def type_id_of(oid: int) -> int:

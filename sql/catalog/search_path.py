@@ -25,7 +25,7 @@ from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.object_ids import descriptor_id
+from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, type_id_of, type_oid
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
@@ -43,10 +43,10 @@ from dsdb.sql.errors import (
     UndefinedTableError,
     WrongObjectTypeError,
 )
-from dsdb.sql.text.names import hint_of_like, name_parts, quoted_name
+from dsdb.sql.text.names import NAME_BYTES_MAX, hint_of_like, name_parts, quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation, order_of
 from dsdb.sql.types.search.configurations import built_in_configuration
-from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName
+from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
 from dsdb.storage.formats import FORMAT_OF_COLLATIONS
 
 PUBLIC_SCHEMA = "public"
@@ -140,6 +140,16 @@ class Names:
             found = self.catalog.table(schema_id, name) or self.catalog.sequence(schema_id, name)
             if found is not None:
                 return found
+        return self._sequence_by_whole_name(parts) if name.endswith("_seq") and len(name.encode()) > NAME_BYTES_MAX else None
+
+    def _sequence_by_whole_name(self, parts: Sequence[str]) -> SequenceDescriptor | None:
+        """Find a column's sequence by the name that released versions gave it, which their dumps and programs have."""
+        for schema_id in self._schema_ids(parts):
+            for at in [found.start() for found in re.finditer("_", parts[-1])]:
+                table = self.catalog.table(schema_id, parts[-1][:at])
+                column = None if table is None else table.column(parts[-1][at + 1 : -len("_seq")])
+                if column is not None and column.identity is not None:
+                    return self.catalog.sequence_by_id(column.identity.sequence_id)
         return None
 
     def would_find(self, parts: Sequence[str], table: TableDescriptor) -> bool:
@@ -179,6 +189,11 @@ class Names:
         database = self.catalog.database(self.database)
         enums = () if database is None else database.types
         return next((SqlType(TypeName.ENUM, labels=labels) for labels in enums if labels.type_id == number), None)
+
+    def type_by_oid(self, oid: int) -> SqlType | None:
+        """Do the same for an oid, which may be that of an array."""
+        found = self.type_by_id(type_id_of(oid)) if oid >= FIRST_OID else None
+        return None if found is None else next((each for each in (found, array_of(found)) if type_oid(each) == oid), None)
 
     def type_parts(self, type_: SqlType) -> tuple[str, ...]:
         """Return the present name of a user's type or of its items, with its schema unless the path finds it."""

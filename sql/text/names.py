@@ -1,4 +1,4 @@
-"""Quotes names and texts for SQL, and suggests the name that a misspelled one was meant to be."""
+"""Quotes names and texts for SQL, generates names, and suggests the name that a misspelled one was meant to be."""
 
 import difflib
 import re
@@ -15,6 +15,8 @@ KEYWORDS = frozenset({word.lower() for word in RESERVED | FUNCTION_NAMES | COLUM
 _PART = r'\s*+(?:"(?:[^"]|""|(?!))*+"\s*+|[^."]++)'
 """Unlike in PostgreSQL, a part without quotes may contain blanks, as in released versions."""
 _DOTTED_NAME = re.compile(rf"{_PART}(?:\.{_PART}|(?!))*+")
+NAME_BYTES_MAX = 63
+"""PostgreSQL's limit.  Only the names that dsdb generates keep to it."""
 _COMPARED_MAX = 2_000
 """Names compared for a hint, which costs about ten microseconds each."""
 
@@ -40,6 +42,23 @@ def checked_name_parts(text: str) -> tuple[str, ...]:
     if len(parts := name_parts(text)) > 3:
         raise SqlSyntaxError(f"improper qualified name (too many dotted names): {text}")
     return parts
+
+
+def generated_name(table: str, columns: str, suffix: str) -> str:
+    """Join the parts of a name such as t_a_key, and cut the longer one until it fits."""
+    room = NAME_BYTES_MAX - len(suffix) - 1 - bool(columns)
+    kept = min(len(columns.encode()), max(room // 2, room - len(table.encode())))
+    return "_".join([cut_name(table, room - kept), *([cut_name(columns, kept)] if columns else []), suffix])
+
+
+def cut_name(name: str, bytes_max: int = NAME_BYTES_MAX) -> str:
+    """Return the whole characters of a name that fit into some bytes."""
+    return name.encode()[:bytes_max].decode(errors="ignore")
+
+
+def array_name(item: str) -> str:
+    """Return the name of the array type of a user's type.  It is cut unless that name is too long itself."""
+    return cut_name(f"_{item}") if item == cut_name(item) else f"_{item}"
 
 
 def hint_of_like(name: str, known: Iterable[str]) -> str | None:

@@ -3,7 +3,6 @@
 `psql_commands.txt` has psql's commands and their output.  DSDB_REWRITE=1 writes it anew.
 """
 
-import json
 import os
 import shutil
 import subprocess
@@ -93,4 +92,4 @@ def test_the_catalogue_gives_only_the_rows_that_a_query_needs(port: int) -> None
     with psycopg.connect(f"host=127.0.0.1 port={port} user=root dbname=defaultdb", autocommit=True) as connection:
         connection.execute("CREATE TABLE wanted (id INT PRIMARY KEY, word TEXT)")
         [(document,)] = connection.execute(f"EXPLAIN (ANALYZE, FORMAT JSON) {query}")
-    assert rows_read(json.loads(document)[0]["Plan"]).total() in range(5, 9), document
+    assert rows_read(document[0]["Plan"]).total() in range(5, 9), document

@@ -24,6 +24,16 @@ from dsdb.testing.server import Server
 from tests.differential.evaluators import quoted
 from tests.differential.postgres import run_postgres
 
+
+class Known(NamedTuple):
+    """An intended difference.  what, text: patterns for the fields of a Case; refuser: the one server that refuses it, or "" for any."""
+
+    what: str
+    text: str
+    refuser: str
+    reason: str
+
+
 SCHEMA = """
 CREATE EXTENSION citext; CREATE EXTENSION hstore; CREATE EXTENSION ltree;
 CREATE TYPE size AS ENUM ('small', 'large', 'a b');
@@ -57,7 +67,7 @@ SAMPLES = {
     "int4range": ("[1,5)", "empty", "(,3]"), "int8range": ("[1,5)", "(2,)"), "numrange": ("[1.5, 2]", "empty"),
     "daterange": ("[2024-01-01,2024-02-01]", "[2020-01-01,infinity)"), "tsrange": ('["2024-01-01 10:00",)', "empty"),
     "tstzrange": ("[2024-01-01 10:00+01,)", "empty"), "int4multirange": ("{[1,3), [5,7)}", "{empty}"),
-    "nummultirange": ("{[1.5,3)}", "{}"), "regtype": ("int4", "text"), "regclass": ("texts", "pg_class"),
+    "nummultirange": ("{[1.5,3)}", "{}"), "regtype": ("int4", "text"), "regclass": ("pg_type", "pg_class"),
     "size": ("small", "large", "a b"), "positive": ("10", "9", "-1"), "word": ("a b", "no", "longer"), "not_large": ("small", "large"),
     "few": ("{10,2}", "{9}", "{1,2,3}"), "floats": ("[10,20)", "[9.5,)", "empty"), "floats_multirange": ("{[10,20)}", "{[9,)}"),
     "words": ("[a,k)", '["a b",s]', "(,null]"), "item": ("(10,small,a b)", "(9,large,)", "(-1,,null)"),
@@ -108,13 +118,15 @@ CALLS = {
     "has_table_privilege('texts', {})": ("select, insert",),
 }
 """Calls that read a text, with samples of it."""
-KNOWN = {
-    ("AT TIME ZONE", (False, True)): "PostgreSQL takes any characters for the name of a zone in POSIX's form",
-    ("make_timestamptz", (False, True)): "the same",
-    ("TimeZone", (False, True)): "the same",
-    ("ltxtquery", (False, True)): "PostgreSQL drops the rest of a query from a character beyond ASCII that is no letter",
-}
-"""Intended differences: a part of the type or call, and whether PostgreSQL and dsdb refuse the text."""
+KNOWN = (
+    Known("TIME ZONE|TimeZone|make_timestamptz", "", "dsdb", "PostgreSQL takes any characters for the name of a zone in POSIX's form"),
+    Known("ltxtquery", "[^\0-\x7f]", "dsdb", "PostgreSQL drops the rest from a character beyond ASCII that is no letter"),
+    Known("ltxtquery", "[\t\n\r]|[^\0-\x7f]", "PostgreSQL", "after a word, it takes no other blank than the space"),
+    Known("tid", "", "dsdb", "PostgreSQL ignores what stands outside of the parentheses"),
+    Known("interval", "[ \t\n\r]P|S[ \t\n\r]", "PostgreSQL", "it takes no blank around the form of ISO 8601"),
+    Known("int2vector", "[\t\n\r]", "PostgreSQL", "after a number, it takes no other blank than the space"),
+    Known("to_number", "[^\0-\x7f]", "", "PostgreSQL spends a digit of the format on each byte of another character"),
+)
 
 BLANKS = "\x1c\x1d\x1e\x1f\x85\xa0\u1680\u2003\u2028\u2029\u202f\u205f\u3000\u200b\ufeff \t\n\r"
 """Those of `str.isspace` and `str.splitlines`, two that only look like them, and ASCII's, without the two that PostgreSQL 15 takes only
@@ -309,7 +321,8 @@ def difference(postgres: Reader, dsdb: Reader, seed: int) -> str | None:
     # PostgreSQL 15 calls a syntax error of hstore an internal one.
     wanted = "42601" if wanted == "XX000" and "hstore" in case.what else wanted
     is_refused = [isinstance(each, str) and each[:2] in ("22", "23", "42") for each in (wanted, found)]
-    is_known = any(name in case.what and is_refused == list(refusing) for name, refusing in KNOWN)
+    refusers = ["", *[name for name, is_so in zip(("PostgreSQL", "dsdb"), is_refused) if is_so]]
+    is_known = any(re.search(each.what, case.what) and re.search(each.text, case.text) and each.refuser in refusers for each in KNOWN)
     if wanted == found or all(is_refused) or is_known:
         return None
     return f"seed {seed}: {case.what} by {case.way}, {case.text!a:.100}: PostgreSQL {wanted!a:.150}, dsdb {found!a:.150}"

@@ -25,7 +25,6 @@ from dsdb.sql.types.sql_type import (
     BIGINT,
     DEFINITIONS,
     INT,
-    OBJECT_NAMES,
     SMALLINT,
     UNKNOWN,
     VECTORS,
@@ -39,14 +38,14 @@ from dsdb.sql.types.type_ids import entry_of, type_modifier
 from dsdb.storage.arrays import firsts_of, lengths_of, make_array, map_items
 from dsdb.storage.datum import CALENDAR_BOUNDS, Datum, Kind
 
-_WITHOUT_VALUES = frozenset({TypeName.UNKNOWN, *OBJECT_NAMES})
-"""Types that no parameter has, like the pseudo-types: the context decides on texts.  An enum has an oid of its own."""
 _SQL_TYPES = {
     each.entry.oid: SqlType(name)
     for name, each in DEFINITIONS.items()
-    if not (name in _WITHOUT_VALUES or each.is_pseudo or each.is_generic)
+    if not (name is TypeName.UNKNOWN or each.is_pseudo or each.is_generic)
 }
 _SQL_TYPES |= {item.definition.entry.array: array_of(item) for item in _SQL_TYPES.values()}
+NAME_TYPE_IDS = frozenset([oid for oid, type_ in _SQL_TYPES.items() if type_.shown is not type_])
+"""The types whose texts are names of objects."""
 _XML_ID, _UNKNOWN_ID = 142, 705
 _LENGTH = struct.Struct(">i")
 _DIMENSION = struct.Struct(">ii")

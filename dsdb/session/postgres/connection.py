@@ -58,16 +58,15 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.postgres.copying import CopyServer
 from dsdb.session.postgres.function_calls import FunctionCalls
+from dsdb.session.postgres.parameters import decoded_parameters, slow_parameters, value_formats
 from dsdb.session.postgres.portals import (
     PART_ROWS,
     PORTALS_MAX,
     OpenRows,
     Portal,
-    bound_parameters,
     describe_rows,
     fetch_statement,
     row_form,
-    value_formats,
 )
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.postgres.reported_settings import reported_settings
@@ -96,6 +95,7 @@ from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.sql.types.times.clock import ClockWordError
 
 QUERY, _EXTENDED, _SYNC = 1, 2, 3
 """Numbers of running statements: of a Query, of an Execute, and the COMMIT of a Sync."""
@@ -377,7 +377,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             raise SqlSyntaxError("cannot insert multiple commands into a prepared statement")
         prepared = Prepared(message.text, found[0] if found else None, message.types)
         self._check_not_failed(prepared)
-        if name or prepared.has_rows or (self._inbox and not isinstance(self._inbox[0], Bind | Describe)):
+        if name or prepared.needs_catalog or (self._inbox and not isinstance(self._inbox[0], Bind | Describe)):
             await self._described(prepared)
         elif prepared.is_planned:
             # Running it finds the same errors, without planning it twice.
@@ -395,7 +395,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _described(self, prepared: Prepared) -> None:
         """Find the types of a statement's parameters, and its columns."""
         if prepared.described is None and isinstance(prepared.statement, ParsedStatement):
-            prepared.describe(await self.session.executor.describe(self._state, prepared.statement, prepared.declared))
+            if prepared.needs_catalog:
+                prepared.declare(await self.session.executor.find_types(self._state, prepared.type_ids))
+            prepared.described = await self.session.executor.describe(self._state, prepared.statement, prepared.types)
 
     async def _bind(self, message: Bind) -> None:
         if message.portal and (message.portal in self._portals or message.portal in self._state.cursors):
@@ -410,14 +412,13 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if self._state.cursors:
             await self._close_portal(message.portal)
         self._portals.pop(message.portal, None)
-        if are_heavy(message.values):
-            # Decoding counts as a statement, so that the time limit and a cancel request stop it.
-            self.session.begin_statement(_EXTENDED, prepared.text)
-            parameters = await run_in_thread(bound_parameters, message, prepared, self._state.settings)
-            self.session.count_next_runs(-1)
-            self.session.end_statement(is_recorded=False)
-        else:
-            parameters = bound_parameters(message, prepared, self._state.settings)
+        try:
+            is_slow = prepared.needs_catalog or are_heavy(message.values)
+            parameters = None if is_slow else decoded_parameters(message, prepared, self._state.settings)
+        except ClockWordError:
+            parameters = None
+        if parameters is None:
+            parameters = await slow_parameters(message, prepared, self.session, _EXTENDED)
         self._portals[message.portal] = Portal(prepared=prepared, parameters=parameters, binary=message.result_formats)
         self.queue(BIND_COMPLETE)
 

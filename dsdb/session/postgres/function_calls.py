@@ -8,7 +8,8 @@ from functools import partial
 from typing import Any, Protocol
 
 from dsdb.protocol.postgres.messages import FunctionCall, function_result
-from dsdb.session.postgres.portals import OpenRows, bound_parameters
+from dsdb.session.postgres.parameters import decoded_parameters
+from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProtocolViolationError, UndefinedFunctionError
@@ -61,7 +62,7 @@ class FunctionCalls:
         if len(given.values) != prepared.parameters:
             raise ProtocolViolationError(f"the call has {len(given.values)} arguments, but its function takes {prepared.parameters}")
         assert isinstance(prepared.statement, ParsedStatement), prepared.text
-        result = await self._run(prepared.statement, bound_parameters(given, prepared, self._session.state.settings))
+        result = await self._run(prepared.statement, decoded_parameters(given, prepared, self._session.state.settings))
         rows = OpenRows(result, self._session.state.settings, given.result_formats)
         return function_result(rows.values((await _all_of(rows))[0])[0])
 
@@ -78,7 +79,7 @@ class FunctionCalls:
         text = f"SELECT {quoted_name(schema)}.{quoted_name(name)}({', '.join(arguments)})"
         (statement,) = await executor.prepare_in_thread(text)
         prepared = Prepared(text, statement, tuple(types))
-        prepared.describe(await executor.describe(state, statement, prepared.declared))
+        prepared.described = await executor.describe(state, statement, prepared.types)
         if oid < _FIRST_OWN_OID:
             self._built_in[oid] = prepared
         return prepared

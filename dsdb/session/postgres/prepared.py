@@ -4,18 +4,21 @@ Named ones share their names with those of PREPARE, so EXECUTE and DEALLOCATE kn
 even one that fails, or the next Query.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 from sqlglot import exp
 
-from dsdb.protocol.postgres.values import sql_type
+from dsdb.protocol.postgres.values import NAME_TYPE_IDS, sql_type
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
-from dsdb.sql.catalog.object_ids import declared_row_type
+from dsdb.sql.catalog.code.named_types import id_of_type
+from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.statements.prepare import PREPARED_MAX
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
-from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 _PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete, exp.Merge)
 
@@ -23,8 +26,7 @@ _PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete, exp.Merge
 class Prepared:
     """A statement of Parse.
 
-    statement: None for an empty text; type_ids: the oids of the types that the client gave, 0 for none; declared: these types, UNKNOWN for
-    those that dsdb lacks; described: None until they are needed.
+    statement: None for an empty text; type_ids: the oids of the types that the client gave, 0 for none; described: None until it is needed.
     """
 
     def __init__(self, text: str, statement: ParsedStatement | CopyCommand | None, type_ids: tuple[int, ...] = ()) -> None:
@@ -33,22 +35,20 @@ class Prepared:
         self.text = text
         self.statement = statement
         self.type_ids = type_ids
-        self.declared = tuple([declared_row_type(oid) or sql_type(oid) for oid in type_ids])
-        self.has_rows = any((type_.element or type_).is_row for type_ in self.declared)
-        """Whether only its description has the fields of some declared types."""
+        self.needs_catalog = not NAME_TYPE_IDS.isdisjoint(type_ids) or max(type_ids, default=0) >= FIRST_OID
+        """Whether a declared type may be a user's, or names objects."""
         self.parameters = statement.parameters if isinstance(statement, ParsedStatement) else len(type_ids)
         """Their number."""
-        self.types = self.declared + (UNKNOWN,) * (self.parameters - len(type_ids))
-        """The declared type of each parameter."""
+        self.types = tuple(map(sql_type, type_ids)) + (UNKNOWN,) * (self.parameters - len(type_ids))
+        """The declared type of each parameter; UNKNOWN if it has none, or one that dsdb lacks."""
         self.described: PreparedStatement | None = None
         self.was_told = False
         """Whether the client has got the description."""
 
-    def describe(self, described: PreparedStatement) -> None:
-        """Keep its description."""
-        self.described = described
-        if self.has_rows:
-            self.types = tuple([found if (own.element or own).is_row else own for own, found in zip(self.types, described.types)])
+    def declare(self, found: Sequence[SqlType]) -> None:
+        """Take the users' types that the catalogue has for `type_ids`."""
+        own = [sql_type(oid) if type_.is_unknown else type_ for oid, type_ in zip(self.type_ids, found)]
+        self.types = (*own, *self.types[len(own) :])
 
     @property
     def is_planned(self) -> bool:
@@ -96,8 +96,9 @@ class PreparedStatements:
         if prepared is None and name in self._state.prepared:
             described = self._state.prepared[name]
             prepared = self._statements[name] = Prepared(described.statement.text, described.statement)
-            prepared.declared = prepared.types = described.types
-            prepared.described = described
+            if any(id_of_type(type_) for type_ in described.types):
+                prepared.type_ids, prepared.needs_catalog = tuple(map(type_oid, described.types)), True
+            prepared.types, prepared.described = described.types, described
         if prepared is None:
             raise UndefinedPreparedStatementError(
                 f'prepared statement "{name}" does not exist' if name else "unnamed prepared statement does not exist"

@@ -7,14 +7,21 @@ from collections.abc import Callable, Sequence
 from itertools import count
 
 from dsdb.sql.bind.queries.output_names import UNNAMED
-
-NAME_BYTES_MAX = 63
+from dsdb.sql.text.names import generated_name
 
 
 def default_name(table: str, columns: Sequence[str], suffix: str, is_taken: Callable[[str], bool]) -> str:
     """Return the first name that is not taken."""
-    names = (_shortened(table.encode(), "_".join(columns).encode(), f"{suffix}{number or ''}") for number in count())
+    names = (generated_name(table, "_".join(columns), f"{suffix}{number or ''}") for number in count())
     return next(name for name in names if not is_taken(name))
+
+
+def free_sequence_name(wanted: str, table: str, columns: Sequence[str], is_taken: Callable[[str], bool]) -> str:
+    """Return the name that a column's sequence wants, with a number if it is taken.  columns: those that may have given it."""
+    for column in columns:
+        if generated_name(table, column, "seq") == wanted:
+            return default_name(table, [column], "seq", is_taken)
+    return next(name for number in count() if not is_taken(name := f"{wanted}{number or ''}"))
 
 
 def index_words(names: Sequence[str]) -> list[str]:
@@ -24,11 +31,3 @@ def index_words(names: Sequence[str]) -> list[str]:
         base = "expr" if name == UNNAMED else name
         words.append(next(word for number in count() if (word := f"{base}{number or ''}") not in words))
     return words
-
-
-def _shortened(table: bytes, columns: bytes, suffix: str) -> str:
-    """Join the parts of a name, and cut the longer one until it fits."""
-    room = NAME_BYTES_MAX - len(suffix) - 1 - bool(columns)
-    kept = min(len(columns), max(room // 2, room - len(table)))
-    parts = [table[: room - kept], *([columns[:kept]] if columns else [])]
-    return "_".join([*(part.decode(errors="ignore") for part in parts), suffix])

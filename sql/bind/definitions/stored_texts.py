@@ -41,6 +41,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME
+from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
 from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.trees import START, copy_of, without_positions
@@ -100,6 +101,8 @@ def resolved(
             [type_] = types
             if not only_enums or (type_.element or type_).labels is not None:
                 _put_type(node, type_, names, now)
+        elif IS_NATIONAL.is_on(node):
+            node.replace(exp.Cast(this=exp.Literal.string(node.name), to=parse_type("bpchar")))
         elif position in notes.routines and isinstance(node, exp.Anonymous):
             put_routine_id(node, notes.routines[position])
         elif position in notes.operators:

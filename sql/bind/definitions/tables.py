@@ -50,6 +50,7 @@ from dsdb.sql.parse.schema.sequences import SequenceOptions
 from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Identity, Nullable, TableElement
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.resources.limits import COLUMNS_MAX
+from dsdb.sql.text.names import generated_name
 from dsdb.sql.types.collation import INDETERMINATE, IndeterminateCollationError
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier
@@ -245,7 +246,7 @@ class _Reader:
             self._add_sequence(column, IdentityKind(0, identity.is_always), identity.options)
 
     def _add_sequence(self, column: _Column, identity: IdentityKind, options: SequenceOptions | None = None) -> None:
-        column.sequence = column_sequence(f"{self._name}_{column.descriptor.name}_seq", column.descriptor.type, options)
+        column.sequence = column_sequence(generated_name(self._name, column.descriptor.name, "seq"), column.descriptor.type, options)
         column.change(identity=identity)
 
     def _primary_key(self, new: Unique) -> None:

@@ -30,7 +30,8 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.facts import BY_CLOCK, IS_EMPTY_ARRAY, IS_EXPLICIT_CAST, MEANT_TYPE, OF_ROUTINE, PARAMETER, TAKES_ZONE
-from dsdb.sql.bind.literal_parameters import UnfitLiteralError, converted
+from dsdb.sql.bind.literal_parameters import converted
+from dsdb.sql.bind.scalars.clock_words import by_clock
 from dsdb.sql.bind.scalars.collations import collation_of_type, common_collation, has_collation, is_explicit
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.meant_types import as_meant, beside_meant, is_meant_for
@@ -64,7 +65,7 @@ from dsdb.sql.types.sql_type import (
 )
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text, text_reader
-from dsdb.sql.types.times.time_fields import clock_word
+from dsdb.sql.types.times.clock import ClockWordError
 
 
 class ParameterTypes:
@@ -265,7 +266,10 @@ def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Exp
         return call_by_key("FITTED(each,int4)", [node, constant(modifier, INT)], target, nullable=nullable_of(node))
     if target.has_second_digits and source.name is not target.name:
         node = cast(node, SqlType(target.name), explicit=explicit)
-    return cast_in_formats(node, target, lambda inner, type_: _cast(inner, type_, explicit)) or _cast(node, target, explicit)
+    try:
+        return cast_in_formats(node, target, lambda inner, type_: _cast(inner, type_, explicit)) or _cast(node, target, explicit)
+    except ClockWordError:
+        return by_clock(_cast(node, TEXT, explicit), target)
 
 
 def as_shown(node: exp.Expr) -> exp.Expr:
@@ -392,7 +396,6 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
     if target != target.shown:
         return _object_id(_determine_type(node, target.shown), target)
     if is_literal(node):
-        node = converted(node, _without_clock, UNKNOWN) if target.name in _BY_CLOCK else node
         return converted(node, text_parser(target), datum_type if target == NUMERIC else target)
     if PARAMETER.is_on(node):
         # A parameter has no length or precision, even if its column has one.  The cast to the column's type adds it.
@@ -409,6 +412,8 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
         assert isinstance(value, str), node
         try:
             datum = text_reader(target, _formats_of(node))(value)
+        except ClockWordError:
+            return by_clock(constant(value, TEXT), target)
         except SqlError as error:
             raise _with_position(error, node) from None
         decided = datum_type(datum) if target == NUMERIC else target
@@ -424,12 +429,6 @@ def _formats_of(literal: exp.Expr) -> Formats:
 
 _BY_CLOCK = (TypeName.DATE, TypeName.TIME, TypeName.TIMETZ, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
 """Types for which a word such as `today` is an expression."""
-
-
-def _without_clock(text: str) -> str:
-    if clock_word(text) is not None:
-        raise UnfitLiteralError
-    return text
 
 
 def _without_length(type_: SqlType) -> SqlType:

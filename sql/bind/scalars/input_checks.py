@@ -28,7 +28,8 @@ from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of, without_positions
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, row_of
-from dsdb.sql.types.times.time_fields import clock_word
+from dsdb.sql.types.times.clock import read_by_clock
+from dsdb.sql.types.times.time_zone import UTC
 
 _FIELDS = ("message", "detail", "hint", "sql_error_code")
 _JSON_PATH = "jsonpath"
@@ -66,12 +67,11 @@ def _checking(given: SqlType, _: SqlType) -> Callable[[Any], Any]:
             return None
         parse = parser(row[1])
         try:
-            parse(row[0])
+            read_by_clock(0, UTC, parse, row[0])  # any time tells whether a text such as 'today' is valid
         except SqlError as error:
             if error.sqlstate.startswith(("22", "42601")):
                 return error.message, error.detail, error.hint, error.sqlstate
-            if clock_word(row[0]) is None:  # else it is valid, although only a literal may have such a word
-                raise
+            raise
         return (None,) * len(_FIELDS)
 
     return check

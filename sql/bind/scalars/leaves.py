@@ -13,7 +13,7 @@ from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import cast
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
-from dsdb.sql.bind.scalars.session_formats import in_iso_style
+from dsdb.sql.bind.scalars.session_formats import in_iso_style, text_parser
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
 from dsdb.sql.bind.scalars.variables import bind_variable
 from dsdb.sql.bind.stored.notes import current_notes
@@ -23,12 +23,15 @@ from dsdb.sql.errors import (
     UndefinedParameterError,
     UndefinedTableError,
 )
+from dsdb.sql.functions.registry import TYPE_CODES
+from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import BOOL, DATE, INT, TEXT, UNKNOWN, SqlType
-from dsdb.sql.types.text_format import parse_text
+from dsdb.sql.types.times.clock import read_by_clock
 from dsdb.sql.types.times.time_fields import CLOCK_WORDS, clock_word
+from dsdb.sql.types.times.time_zone import UTC
 
 
 @rule(exp.Column)
@@ -76,6 +79,8 @@ def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
         return slot.bind()
     text: str = node.this
     position = position_of(node)
+    if node.is_string and IS_NATIONAL.is_on(node):
+        return MEANT_TYPE.set(constant(text, SqlType(TYPE_CODES["bpchar"]), position=position), UNKNOWN)
     if node.is_string:
         bound = constant(text, UNKNOWN, position=position)
         if TAKES_ZONE.is_on(node):
@@ -95,11 +100,10 @@ def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 def _clock_value(found: re.Match[str], binder: Binder, type_: SqlType) -> exp.Expr:
     """Return the expression for a text with a word such as `today`, as a date or a time."""
-    now, word = binder.statement_value("now"), found[0].strip().lower()
+    read_by_clock(0, UTC, text_parser(type_), found.string)  # raises the errors of the text
+    now, word = binder.statement_value("now"), found[0].lower()
     if word == "now":
         return cast(now, type_, explicit=True)
-    if not type_.has_date:
-        return constant(parse_text(found.string, type_), type_)  # raises an error: a time of day has no such word
     value = make_call("+", [cast(now, DATE, explicit=True), constant(CLOCK_WORDS[word], INT)], None)
     if others := f"{found.string[: found.start()]} {found.string[found.end() :]}".strip():
         with in_iso_style():

@@ -5,17 +5,20 @@ Released versions give these as TEXT, so they stay TEXT.  They convert only wher
     pg_typeof(1) = 'integer'             two texts
     pg_typeof(1) = 'int4'::regtype       two oids
     host(client_addr)                    host(client_addr::inet)
+
+Likewise N'…' is a CHAR, which released versions took for a literal without a type.  It stands for one where a text does not fit.
 """
 
 from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, constant, mark, null_test, nullable_of, type_of
+from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, mark, null_test, nullable_of, type_of
 from dsdb.sql.bind.facts import IS_EXPLICIT_CAST, MEANT_TYPE, NAMED_OID, PARAMETER
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.parse.trees import own_position
 from dsdb.sql.rows.result_columns import Origin, origins_of
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.sql_type import REGTYPE, UNKNOWN, SqlType
@@ -33,6 +36,8 @@ def is_meant_for(node: exp.Expr, target: SqlType, context: CastContext = CastCon
     meant = MEANT_TYPE.get(node)
     if meant is None or not type_of(node).is_text or target.is_text:
         return False
+    if meant == UNKNOWN:
+        return is_constant(node)
     return (needed := cast_context(meant, target)) is not None and needed <= context
 
 
@@ -41,6 +46,8 @@ def as_meant(node: exp.Expr, *, is_released: bool = False) -> exp.Expr:
     meant = MEANT_TYPE.get(node)
     if meant is None or not type_of(node).is_text:
         return node
+    if meant == UNKNOWN:
+        return constant(constant_of(node), UNKNOWN, position=own_position(node)) if is_constant(node) else node
     if not is_released:
         note_since(4)
     if (oid := NAMED_OID.get(node)) is not None:
@@ -57,5 +64,7 @@ def beside_meant(nodes: Sequence[exp.Expr]) -> Sequence[exp.Expr]:
         return nodes
     # A client's parameter of type INET can stand for its text, so it is compared as one.
     types = [type_of(node).element or type_of(node) for node in nodes if not (meant == INET and PARAMETER.is_on(node))]
+    if meant == UNKNOWN:
+        return list(map(as_meant, nodes)) if any(not each.is_text and each != UNKNOWN for each in types) else nodes
     contexts = [(cast_context(meant, each), cast_context(each, meant)) for each in types if not each.is_text and each != UNKNOWN]
     return list(map(as_meant, nodes)) if any(CastContext.IMPLICIT in pair for pair in contexts) else nodes

@@ -6,6 +6,7 @@ from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, is_
 from dsdb.sql.bind.facts import IS_COLLATED, PARAMETER
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
+from dsdb.sql.bind.scalars.clock_words import FORMAT_OF_CLOCK_WORDS, by_clock
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
 from dsdb.sql.bind.scalars.collations import collation_of_type
 from dsdb.sql.bind.scalars.conditions import compare
@@ -15,6 +16,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.configured_calls import refuse_own_configuration
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.type_names import information_domain, type_from
+from dsdb.sql.catalog.code.named_types import types_within, without_domains
 from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -75,7 +77,18 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
     operand = binder.bind(node.this)
     if target == REGCONFIG:
         refuse_own_configuration(operand, binder)
-    return cast_to(operand, target)
+    return cast_to(with_clock(operand, target, binder), target)
+
+
+def with_clock(operand: exp.Expr, target: SqlType, binder: Binder) -> exp.Expr:
+    """Read a parameter or a variable as the target of its cast, if it is a text in which a word such as `today` can stand."""
+    if not PARAMETER.is_on(operand) or is_literal(operand) or not type_of(operand).is_text or target.shown is not target:
+        return operand
+    names = binder.context.names
+    has_times = any((each.subtype or each).definition.entry.category == "D" for each in types_within(target))
+    if not has_times or names is None or names.catalog.format < FORMAT_OF_CLOCK_WORDS:
+        return operand
+    return by_clock(coerce(operand, TEXT), without_domains(target).plain)
 
 
 def _is_written_out(node: exp.Expr) -> bool:

@@ -13,7 +13,7 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import KEEPS_OIDS, OF_ROUTINE, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import coerce
-from dsdb.sql.bind.scalars.special_syntax import cast_to
+from dsdb.sql.bind.scalars.special_syntax import cast_to, with_clock
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
@@ -121,4 +121,4 @@ def _bind_assigned(node: Assigned, binder: Binder) -> exp.Expr:
         return coerce(value, target, CastContext.ASSIGNMENT)
     except DatatypeMismatchError:
         # Only the last step has the target's length, because an explicit cast would cut the value.
-        return coerce(cast_to(cast_to(value, TEXT), target.base.plain), target, CastContext.ASSIGNMENT)
+        return coerce(cast_to(with_clock(cast_to(value, TEXT), target, binder), target.base.plain), target, CastContext.ASSIGNMENT)

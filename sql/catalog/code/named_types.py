@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from dsdb.sql.types.enum_labels import EnumLabels
-from dsdb.sql.types.sql_type import DomainName, RangeName, RowFields, SqlType
+from dsdb.sql.types.sql_type import DomainName, RangeName, RowFields, SqlType, array_of, row_of
 
 T = TypeVar("T")
 
@@ -29,6 +29,15 @@ def types_within(type_: SqlType) -> Iterator[SqlType]:
     yield type_
     for part in (type_.element,) if type_.element is not None else () if type_.fields is None else type_.fields.types:
         yield from types_within(part)
+
+
+def without_domains(type_: SqlType) -> SqlType:
+    """Return a type with base types in place of its domains, also within it."""
+    if type_.element is not None:
+        return array_of(without_domains(type_.element))
+    if type_.fields is not None and (types := tuple(map(without_domains, type_.fields.types))) != type_.fields.types:
+        return row_of(type_.fields.names, types)
+    return type_.base
 
 
 def contains_type(type_: SqlType, row_type_id: int) -> bool:

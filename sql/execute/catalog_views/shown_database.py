@@ -17,6 +17,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
+from dsdb.sql.text.names import array_name
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import short_name
 
@@ -87,7 +88,7 @@ def type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
         return "ARRAY" if type_.is_array else type_.general_name, PG_CATALOG, short_name(type_)
     schema = shown.catalog.schema_by_id(named.schema_id)
     place = PUBLIC_SCHEMA if schema is None else schema.name
-    return ("ARRAY", place, f"_{named.name}") if type_.is_array and type_.domain is None else ("USER-DEFINED", place, named.name)
+    return ("ARRAY", place, array_name(named.name)) if type_.is_array and type_.domain is None else ("USER-DEFINED", place, named.name)
 
 
 def specific_name(routine: RoutineDescriptor) -> str:

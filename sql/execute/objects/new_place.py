@@ -5,6 +5,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.bind.context.session import Session, names_of
+from dsdb.sql.bind.definitions.default_names import free_sequence_name
 from dsdb.sql.bind.definitions.tables import TableDefinition
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -49,17 +50,13 @@ async def add_own_sequences(new: TableDefinition, editor: CatalogEditor, table_i
     """Add the sequences of new columns to the catalogue.  Return their ids, in the order of the columns."""
     ids = [await editor.new_id() for _ in new.sequences]
     taken: set[str] = {new.name}
+
+    def is_taken(name: str) -> bool:
+        return name in taken or editor.catalog.is_relation(schema_id or database_id, name)
+
     for sequence_id, sequence in zip(ids, new.sequences):
-        name = _free_name(editor.catalog, schema_id or database_id, sequence.name, taken)
+        name = free_sequence_name(sequence.name, new.name, [column.name for column in new.columns], is_taken)
         taken.add(name)
         placed = placed_sequence(sequence, sequence_id, database_id, schema_id)
         editor.add_sequence(msgspec.structs.replace(placed, name=name, owner_table_id=table_id))
     return ids
-
-
-def _free_name(catalog: Catalog, schema_id: int, base: str, taken: set[str]) -> str:
-    number, name = 0, base
-    while name in taken or catalog.is_relation(schema_id, name):
-        number += 1
-        name = f"{base}{number}"
-    return name

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Execution, Plan
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of, table_of
@@ -28,7 +29,7 @@ from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Subplan, pa
 from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row, rows_of
-from dsdb.sql.types.sql_type import TEXT
+from dsdb.sql.types.sql_type import JSON, TEXT
 
 
 class ExplainPlan:
@@ -68,7 +69,8 @@ class ExplainPlan:
             stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
         else:
             node = Node(title="Utility Statement")
-        return _result([json_text(node, stages, options, seconds)] if options.is_json else text_of(node, options, seconds))
+        lines = [json_text(node, stages, options, seconds)] if options.is_json else text_of(node, options, seconds)
+        return Result("EXPLAIN", columns=plan_columns(options, execution.session), rows=[(line,) for line in lines], row_count=len(lines))
 
     async def _row_stages(self, root: Operator, node: Node, describer: Describer, execution: Execution) -> list[StageLines]:
         """Return the list that FORMAT JSON has for the stages of the engine, for a query that runs by rows instead."""
@@ -155,5 +157,6 @@ async def _drained(result: Result) -> int:
     return rows
 
 
-def _result(lines: list[str]) -> Result:
-    return Result("EXPLAIN", columns=(ResultColumn("QUERY PLAN", TEXT),), rows=[(line,) for line in lines], row_count=len(lines))
+def plan_columns(options: ExplainOptions, session: SessionState) -> tuple[ResultColumn, ...]:
+    """Return the column of a plan.  Programs of dsdb's own driver expect JSON as a text, and parse it themselves."""
+    return (ResultColumn("QUERY PLAN", JSON if options.is_json and session.is_postgres_client else TEXT),)

@@ -33,6 +33,7 @@ from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.times.clock import read_by_clock
 from dsdb.storage.datum import Datum
 
 CALLS = (ExecuteStatement, ExplainStatement)
@@ -114,21 +115,21 @@ async def _arguments(
     try:
         types = [parameter.type for parameter in parameters]
         binder = StatementBinder(catalog, session, types, len(parameters))
-        bound = [
-            bind_argument(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, prepared.types), start=1)
-        ]
+        wanted = list(map(catalog.present_type, prepared.types))
+        bound = [bind_argument(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, wanted), start=1)]
     finally:
         if held is not None:
             services.catalogs.release(held)
+    began = services.now()
+    now = began if transaction is None else transaction.now
     values: list[Datum] = [
-        parameter.value if convert is None or parameter.value is None else convert(parameter.value)
-        for parameter, convert in zip(parameters, parameter_converters(types, binder))
+        given.value if convert is None or given.value is None else read_by_clock(now, session.settings.formats.zone, convert, given.value)
+        for given, convert in zip(parameters, parameter_converters(types, binder))
     ]
-    now = services.now()
-    values += (now, now if transaction is None else transaction.now, session.caller.number)
+    values += (began, now, session.caller.number)
     # Arguments such as 't'::regclass read the catalogue.
     reader, session.caller.reader = session.caller.reader, StatementReader(Execution(services, session, catalog, catalog, services.begin()))
     try:
-        return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, prepared.types))
+        return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, wanted))
     finally:
         session.caller.reader = reader

@@ -33,6 +33,7 @@ from dsdb.sql.bind.context.effects import (
     writes_rows,
 )
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
+from dsdb.sql.bind.statements.nested import assignment_to
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
@@ -57,6 +58,7 @@ from dsdb.sql.execute.plans.fetched_rows import FetchedRows
 from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.execute.schema.table_changes.rewrite import BlockNeededError
 from dsdb.sql.execute.statements.attempt import run_attempt
+from dsdb.sql.execute.statements.declared_types import find_types
 from dsdb.sql.execute.statements.discard import drop_temporary
 from dsdb.sql.execute.statements.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.execute.statements.executemany import may_run_together
@@ -82,6 +84,7 @@ from dsdb.sql.ports.transactions import (
     WriteBlockedError,
 )
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX
+from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.errors import CorruptionError
@@ -288,6 +291,21 @@ class StatementExecutor:
             catalogs.release(held)
         await catalogs.renew()
         return await self.describe(session, statement, types)
+
+    async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
+        """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""
+        return await find_types(self._services, session, oids)
+
+    def now(self, session: SessionState) -> int:
+        """Return the value that now() would have in a statement of a session."""
+        return self._services.now() if session.transaction is None else session.transaction.now
+
+    async def convert(self, session: SessionState, given: Parameter, target: SqlType) -> Parameter:
+        """Convert a parameter as an assignment does, which checks the constraints of domains.  Raises as `run` does."""
+        result = await self.run(session, assignment_to(target).parsed, [given], is_counted=False)
+        batches = [] if result.batches is None else [batch async for batch in result.batches]
+        [(value,)] = result.rows or [row for batch in batches for row in rows_of_batch(batch, result.columns)]
+        return Parameter(target, value)
 
     async def execute(self, session: SessionState, text: str, parameters: Sequence[Parameter] = ()) -> AsyncIterator[Result]:
         """Run the statements of a text in order.  Each begins after the caller has read the result of the previous one.

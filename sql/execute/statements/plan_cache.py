@@ -5,12 +5,14 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence, Set
-from typing import Any
+from typing import Any, cast
 
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
 from dsdb.sql.execute.connection.result import Parameter, value_of_parameter
 from dsdb.sql.execute.context.services import Plan
 from dsdb.sql.execute.locks.lock_rows import Lock
+from dsdb.sql.types.times.clock import ClockWordError, read_by_clock
+from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.datum import Datum
 
 
@@ -30,6 +32,8 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     changed: Sequence[Lock] = ()
     """Of a schema change: those of these locks that are on the tables which it changes."""
     converters: tuple[Callable[[Any], Datum] | None, ...]
+    zone: TimeZone
+    """The session's, for a parameter such as 'today'."""
     converts: bool
     size: int
     is_long: bool
@@ -37,6 +41,9 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     def values(self, parameters: Sequence[Parameter], last: tuple[Datum, ...]) -> tuple[Datum, ...]:
         """Return the plan's parameter values: the converted parameters, the literals, the statement values (`binder.STATEMENT_VALUES`)."""
         if self.converts:
-            given = [p.value if f is None or p.value is None else f(p.value) for p, f in zip(parameters, self.converters)]
+            try:
+                given = [p.value if f is None or p.value is None else f(p.value) for p, f in zip(parameters, self.converters)]
+            except ClockWordError:
+                return read_by_clock(cast(int, last[-2]), self.zone, self.values, parameters, last)
             return (*given, *self.literals, *last)
         return (*map(value_of_parameter, parameters), *self.literals, *last)

@@ -179,7 +179,7 @@ class StatementPlanner:
         count = statement.parameters
         if len(types) > count:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
-        declared = [*[_with_fields(type_, catalog) for type_ in types], *[UNKNOWN] * (count - len(types))]
+        declared = [*types, *[UNKNOWN] * (count - len(types))]
         key: object = (statement.text, statement.start, *declared, _context_of(session, statement, ()))
         size = TREE_BYTES_PER_CHAR * len(statement.text)
         if statement.literals is not None:
@@ -276,6 +276,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         locks=locks,
         changed=() if catalog_change(statement) is None else [lock for lock in locks if lock.mode > LockMode.ROW_EXCLUSIVE],
         converters=converters,
+        zone=session.settings.formats.zone,
         converts=any(convert is not None for convert in converters),
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
@@ -422,12 +423,3 @@ def _plan_of_session(command: SessionCommand, binder: StatementBinder) -> Plan:
             return ClosePlan(command)
         case _:
             assert_never(command)
-
-
-def _with_fields(declared: SqlType, catalog: Catalog) -> SqlType:
-    """Return the type of rows that a client has declared by its oid, or UNKNOWN if there is none; other types as they are."""
-    if not (declared.element or declared).row_type_id:
-        return declared
-    found = catalog.present_type(declared)
-    fields = (found.element or found).fields
-    return found if fields is not None and fields.name and (found.element or found).domain is None else UNKNOWN

@@ -8,7 +8,7 @@ from typing import ClassVar, NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.parse.trees import Fact
+from dsdb.sql.parse.trees import Fact, Flag
 
 INFIX_NODES: dict[str, type[exp.Expr]] = {
     "OR": exp.Or, "AND": exp.And,
@@ -54,6 +54,8 @@ class Spelling(NamedTuple):
     """Whether the node is another operator than the symbol, perhaps with another precedence."""
 
 
+IS_NATIONAL = Flag("national")
+"""A string was written as N'…', and so is a CHAR."""
 SPELLING = Fact[Spelling]("spelling")
 """On the operators that may be a user's.  So it is not on those of stored texts, of pg_catalog, or that the binder makes."""
 

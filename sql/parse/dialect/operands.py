@@ -6,6 +6,7 @@ from sqlglot.tokenizer_core import TokenType
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.parse.dialect.calls import CallGrammar
 from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME, NO_OPTIONAL_NAME
+from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
 from dsdb.sql.resources.limits import PARAMETERS_MAX
 from dsdb.sql.text.keywords import word_set
 
@@ -49,7 +50,8 @@ class OperandGrammar(CallGrammar):
             return (self._keyword_operand(word) if word in _KEYWORDS else None) or self._named()
         if kind is _NUMBER or kind is _STRING:
             self.index += 1
-            return self.located(exp.Literal(this=f"0{token.text}" if word[0] == "." else token.text, is_string=kind is _STRING), at)
+            literal = self.located(exp.Literal(this=f"0{token.text}" if word[0] == "." else token.text, is_string=kind is _STRING), at)
+            return IS_NATIONAL.put(literal) if self.sql[token.start : token.start + 2] in ("N'", "n'") else literal
         if word == "(":
             return self._parenthesized()
         if self._is_parameter():

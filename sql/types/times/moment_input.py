@@ -14,7 +14,7 @@ Not here: splitting a text into fields (`time_fields`), the ranges of the types 
 import re
 from collections.abc import Sequence
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
+from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.errors.values import ZoneOffsetError
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.times.calendar import (
@@ -26,6 +26,7 @@ from dsdb.sql.types.times.calendar import (
     days_from_civil,
     month_length,
 )
+from dsdb.sql.types.times.clock import local_time
 from dsdb.sql.types.times.time_fields import (
     CLOCK_WORDS,
     DAY_NAMES,
@@ -75,7 +76,7 @@ class MomentText:
     """The parts of a text.  is_time: it is read as a time of day, so numbers are no date.  order: MDY, DMY or YMD.
 
     The constructor raises BadFormatError, FieldOverflowError, ZoneOffsetError, InvalidParameterError (for an unknown time zone) and
-    FeatureNotSupportedError (for `today` and its like).
+    ClockWordError.
     """
 
     def __init__(self, text: str, *, is_time: bool = False, order: str = "MDY") -> None:
@@ -147,9 +148,7 @@ class MomentText:
         if (zone := abbreviated_zone(word)) is not None:
             self._set_zone(zone)
         elif word in CLOCK_WORDS and (word == "now" or not self._is_time):
-            raise FeatureNotSupportedError(
-                f'"{word}" is supported only in a literal of a date or timestamp', hint="use now() or current_date"
-            )
+            self._read_clock_word(word)
         elif word in ("am", "pm"):
             self._set(is_pm=word == "pm")
         elif word in ("ad", "bc"):
@@ -170,6 +169,15 @@ class MomentText:
             self._set_zone(zone)
         else:
             raise BadFormatError
+
+    def _read_clock_word(self, word: str) -> None:
+        local, offset = local_time(word)
+        days, time = divmod(local, DAY_MICROSECONDS)
+        year, month, day = civil_from_days(days + CLOCK_WORDS[word])
+        self._set(year=year, month=month, day=day)
+        if word == "now":
+            self._set(hour=0, minute=0, second=0, microsecond=time)
+            self._set_zone(fixed_zone(offset))
 
     def _read_word_of_date(self, word: str) -> None:
         if word in ("at", "on"):

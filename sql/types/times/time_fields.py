@@ -18,7 +18,7 @@ MONTH_NAMES: tuple[str, ...] = ("january", "february", "march", "april", "may", 
 MONTH_NAMES += ("july", "august", "september", "october", "november", "december")
 DAY_NAMES = ("sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday")
 CLOCK_WORDS = {"now": 0, "today": 0, "tomorrow": 1, "yesterday": -1}
-"""Words that stand for a time by the clock, with the number of days from today.  Only literals of SQL can be these."""
+"""Words that stand for a time by the clock, with the number of days from today."""
 FIELDS_MAX = 25
 TEXT_LENGTH_MAX = 400
 """Most characters of a text without its outer blanks.  It bounds the digits of numbers."""
@@ -43,7 +43,7 @@ _SPELLINGS = {
 }
 UNITS = {spelling: unit for unit, others in _SPELLINGS.items() for spelling in (unit, *others)}
 """The unit of time for each spelling, in intervals, EXTRACT and date_trunc."""
-_CLOCK_WORD = re.compile(r"(?<![a-z])(?:today|tomorrow|yesterday)(?![a-z])|^\s*now\s*$", re.IGNORECASE | re.ASCII)
+_CLOCK_WORD = re.compile(r"(?<![a-z])(?:now|today|tomorrow|yesterday)(?![a-z])", re.IGNORECASE | re.ASCII)
 
 
 def clock_word(text: str) -> re.Match[str] | None:

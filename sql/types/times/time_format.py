@@ -3,7 +3,7 @@
 Invariants:
 - `parse_*(format_*(x)) == x`.
 
-Not here: the forms of input (`moment_input`, `interval_input`); other styles (`styles`); literals such as 'now', which the binder replaces.
+Not here: the forms of input (`moment_input`, `interval_input`); other styles (`styles`); the time for 'now' (`clock`).
 """
 
 import datetime

@@ -4,7 +4,6 @@ Invariants:
 - A write is rolled back, so every statement meets the same rows.
 """
 
-import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -142,7 +141,7 @@ def _run(connection: psycopg.Connection, statement: Statement, prefix: str = "")
 def _plan(connection: psycopg.Connection, statement: Statement, options: str = "ANALYZE, TIMING OFF, FORMAT JSON") -> dict[str, Any]:
     with _run(connection, statement, f"EXPLAIN ({options}) ") as cursor:
         document = cursor.fetchall()[0][0]
-    return (json.loads(document) if isinstance(document, str) else document)[0]["Plan"]
+    return document[0]["Plan"]
 
 
 def _answer(connection: psycopg.Connection, statement: Statement) -> object:

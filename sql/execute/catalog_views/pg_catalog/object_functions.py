@@ -33,11 +33,11 @@ from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import usable_
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, attribute_numbers
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
 from dsdb.sql.execute.catalog_views.virtual_tables import rows_with
+from dsdb.sql.text.names import NAME_BYTES_MAX, cut_name
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
 from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum
 
-_NAME_BYTES_MAX = 63
 _CHARACTER_BYTES = {0: 1, 6: 4, 8: 1}
 """The longest character of SQL_ASCII, UTF8 and LATIN1, by their numbers."""
 _WRITE_BITS = {UPDATE: 4, INSERT: 8, DELETE: 16}
@@ -164,7 +164,7 @@ def _sizes(oid: int, modifier: int) -> TypeSizes:
 
 def _joined_name(_: Shown, name: str, oid: int) -> str:
     ending = f"_{oid}"
-    return name.encode()[: _NAME_BYTES_MAX - len(ending)].decode(errors="ignore") + ending
+    return cut_name(name, NAME_BYTES_MAX - len(ending)) + ending
 
 
 def _type_names(shown: Shown, oids: Sequence[int]) -> str:

@@ -11,6 +11,7 @@ from typing import Any
 from dsdb.sql.bind.scalars.routines.configured_calls import configuration_in
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid
+from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog import definitions
@@ -192,6 +193,8 @@ def _is_other_temporary(shown: Shown, oid: int) -> bool:
 
 def _type_is_visible(shown: Shown, oid: int) -> bool:
     """Return whether the type's name alone stands for it."""
+    if oid in OWN_TYPE_NAMES:
+        return shown.is_own_type_visible(*OWN_TYPE_NAMES[oid])
     found = shown.user_type(oid)
     return found is None or len(shown.names.type_parts(found)) == 1
 

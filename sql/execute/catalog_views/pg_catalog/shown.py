@@ -27,7 +27,6 @@ from dsdb.sql.catalog.descriptors import (
 from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.object_ids import (
     DATABASE_OWNER,
-    FIRST_OID,
     PUBLIC_OID,
     ROOT_OID,
     descriptor_id,
@@ -38,8 +37,6 @@ from dsdb.sql.catalog.object_ids import (
     row_constraint_oids,
     schema_oid,
     table_ids_of_part,
-    type_id_of,
-    type_oid,
 )
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
@@ -60,9 +57,9 @@ from dsdb.sql.execute.objects.relations import relation_object, tables_of
 from dsdb.sql.execute.objects.table_parts import TablePart
 from dsdb.sql.execute.objects.user_types import Enum
 from dsdb.sql.resources.sized_cache import SizedCache
-from dsdb.sql.text.names import checked_name_parts, quoted_name
+from dsdb.sql.text.names import NAME_BYTES_MAX, checked_name_parts, quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
-from dsdb.sql.types.sql_type import SqlType, array_of
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, type_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span
@@ -281,13 +278,17 @@ class Shown:
 
     def user_type(self, oid: int) -> SqlType | None:
         """Return the user's type with an oid, which may be the row type of a table or an array."""
-        found = self.names.type_by_id(type_id_of(oid)) if oid >= FIRST_OID else None
-        return None if found is None else next((each for each in (found, array_of(found)) if type_oid(each) == oid), None)
+        return self.names.type_by_oid(oid)
+
+    def is_own_type_visible(self, schema: str, name: str) -> bool:
+        """Tell whether its name alone stands for a type of pg_catalog or information_schema."""
+        return schema == PG_CATALOG or (schema in self.names.path and self.names.type((name,)) is None)
 
     def type_text(self, oid: int, modifier: int | None = None) -> str:
         """Return the SQL name of a type, with its schema if search_path lacks that."""
         if oid in OWN_TYPE_NAMES:
-            return ".".join(OWN_TYPE_NAMES[oid]).removeprefix(f"{PG_CATALOG}.")
+            schema, name = OWN_TYPE_NAMES[oid]
+            return name if self.is_own_type_visible(schema, name) else f"{schema}.{name}"
         found = self.user_type(oid)
         if found is None:
             return ".".join([*map(quoted_name, self.names.extension_qualifiers(EXTENSION_OF_TYPE.get(oid))), type_text(oid, modifier)])
@@ -325,7 +326,8 @@ class Shown:
                 if found is not None and found.database_id == self.database_id:
                     return [found]
             return []
-        if not isinstance(value, str) or value.startswith("pg_toast"):
+        # The name of an array type may be cut.
+        if not isinstance(value, str) or value.startswith("pg_toast") or (value[:1] == "_" and len(value.encode()) > NAME_BYTES_MAX - 4):
             return None
         finders = (self.catalog.tables_with_index, self.catalog.tables_with_constraint)
         with_part = [

@@ -26,7 +26,7 @@ def read_type(shown: Shown, text: str) -> int:
     entry = _ENTRIES.get(name) if schemas in ([], [PG_CATALOG]) else None
     if entry is not None and (oid := entry.array if text.endswith("[]") else entry.oid):
         return oid
-    own = OWN_TYPE_OIDS.get((schemas[-1] if schemas else PG_CATALOG, name))
+    own = next(filter(None, [OWN_TYPE_OIDS.get((schema, name)) for schema in schemas[-1:] or (PG_CATALOG, *shown.names.path)]), None)
     if own is not None and not text.endswith("[]") and (schemas or shown.names.type((name,)) is None):
         return own
     try:

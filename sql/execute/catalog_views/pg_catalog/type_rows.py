@@ -21,6 +21,7 @@ from dsdb.sql.execute.objects.domains import Domain
 from dsdb.sql.execute.objects.range_types import RangeType
 from dsdb.sql.execute.objects.user_types import Enum
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
+from dsdb.sql.text.names import array_name
 from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES, family_of
 from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
 from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, EXTENSION_OF_TYPE, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
@@ -47,7 +48,7 @@ def type_rows(shown: Shown) -> Rows:
         place: Fields = {"typnamespace": schema_oid(labels.schema_id), "typowner": role_oid(owner_id)}
         rights: Fields = {"typacl": object_list(shown, "T", Enum(shown.place, labels)), "typarray": array}
         yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | rights | {"oid": oid, "typname": labels.name}
-        own: Fields = {"oid": array, "typname": f"_{labels.name}", "typelem": oid}
+        own: Fields = {"oid": array, "typname": array_name(labels.name), "typelem": oid}
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
     yield from _domain_types(shown)
     yield from _range_types(shown)
@@ -70,7 +71,7 @@ def _row_types(shown: Shown) -> Rows:
         place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
         rights: Fields = {} if isinstance(held, TableDescriptor) else {"typacl": object_list(shown, "T", Composite(shown.place, held))}
         yield row | place | rights | {"oid": oid, "typname": held.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
-        yield rows | place | {"oid": array, "typname": f"_{held.name}", "typelem": oid}
+        yield rows | place | {"oid": array, "typname": array_name(held.name), "typelem": oid}
 
 
 def _own_types() -> Rows:
@@ -94,7 +95,7 @@ def _domain_types(shown: Shown) -> Rows:
         own: Fields = {"oid": oid, "typname": domain.name, "typarray": array, "typcategory": category}
         own["typacl"] = object_list(shown, "T", Domain(shown.place, domain))
         yield _type(entry_of(base)) | place | own | domain_fields(shown, domain)
-        own = {"oid": array, "typname": f"_{domain.name}", "typelem": oid, "typtype": "b", "typcategory": "A"}
+        own = {"oid": array, "typname": array_name(domain.name), "typelem": oid, "typtype": "b", "typcategory": "A"}
         yield _type(array_entry(entry_of(base))) | place | own
 
 
@@ -110,7 +111,7 @@ def _range_types(shown: Shown) -> Rows:
         place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
         own: Fields = {"oid": oid, "typname": held.name, "typarray": array, "typacl": object_list(shown, "T", RangeType(shown.place, held))}
         yield _type(like) | place | own
-        yield _type(array_entry(like)) | place | {"oid": array, "typname": f"_{held.name}", "typelem": oid}
+        yield _type(array_entry(like)) | place | {"oid": array, "typname": array_name(held.name), "typelem": oid}
 
 
 def _type(entry: TypeEntry) -> Fields:

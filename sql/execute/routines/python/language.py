@@ -7,6 +7,7 @@ Invariants:
 from collections.abc import Sequence
 from typing import Any
 
+from dsdb.sql.catalog.code.named_types import without_domains
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
@@ -14,7 +15,7 @@ from dsdb.sql.execute.calls.frame import Frame, TriggerEvent
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.engine.python_vectors import call_for_rows
 from dsdb.sql.execute.routines.python.conversation import call_in_worker, check_in_worker
-from dsdb.sql.execute.routines.python.values import from_python, shape_of, to_python, without_domains
+from dsdb.sql.execute.routines.python.values import from_python, shape_of, to_python
 from dsdb.sql.functions.python_sources import digest_of, source_of, vector_function
 from dsdb.sql.python.messages import Call, Check
 from dsdb.sql.resources.memory_budget import HeldRows

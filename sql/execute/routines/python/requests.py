@@ -11,12 +11,13 @@ from itertools import count
 from typing import Any
 
 from dsdb.sql.bind.statements.nested import NestedStatement, nested_statements
+from dsdb.sql.catalog.code.named_types import without_domains
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import SqlSyntaxError, UndefinedParameterError
 from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.execute.connection.result import Notice, Parameter, Result
 from dsdb.sql.execute.operators.run import ALL
-from dsdb.sql.execute.routines.python.values import from_python, shape_of, to_python, without_domains
+from dsdb.sql.execute.routines.python.values import from_python, shape_of, to_python
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.python.messages import ROWS_PER_MESSAGE, EndTransaction, Execute, Log, MoreRows, Prepare, Table
 from dsdb.sql.resources.memory_budget import HeldRows

@@ -8,7 +8,7 @@ from dsdb.sql.bind.scalars.session_formats import in_formats, text_parser, text_
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.python.messages import Form, Shape, decimal_value
 from dsdb.sql.types.record_format import described_row
-from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, INT, OID, REAL, RECORD, SMALLINT, VOID, SqlType, array_of, row_of
+from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, INT, OID, REAL, RECORD, SMALLINT, VOID, SqlType
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.arrays import from_wire, map_items, nested
 from dsdb.storage.datum import Kind
@@ -53,15 +53,6 @@ def shape_of(type_: SqlType) -> Shape:
     if type_ == RECORD:
         raise FeatureNotSupportedError("function returning record called in context that cannot accept type record")
     return Shape(_FORMS.get(type_.name, Form.TEXT))
-
-
-def without_domains(type_: SqlType) -> SqlType:
-    """Return a type with base types in place of its domains, also within it."""
-    if type_.element is not None:
-        return array_of(without_domains(type_.element))
-    if type_.fields is not None and (types := tuple(map(without_domains, type_.fields.types))) != type_.fields.types:
-        return row_of(type_.fields.names, types)
-    return type_.base
 
 
 @lru_cache(CONVERTERS_MAX)

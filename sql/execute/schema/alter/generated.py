@@ -2,6 +2,7 @@
 
 import msgspec
 
+from dsdb.sql.bind.definitions.default_names import free_sequence_name
 from dsdb.sql.bind.definitions.sequences import column_sequence, with_options
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import IdentityKind, SequenceDescriptor
@@ -13,6 +14,7 @@ from dsdb.sql.execute.schema.objects.sequences import alter_sequence
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
 from dsdb.sql.parse.schema.alter_actions import AddIdentity, DropGenerated, SetIdentity
 from dsdb.sql.parse.schema.sequences import SequenceOptions
+from dsdb.sql.text.names import generated_name
 
 _replace = msgspec.structs.replace
 
@@ -29,12 +31,11 @@ async def add_identity(action: AddIdentity, alteration: Alteration) -> None:
         raise ObjectNotInStateError(f"{what} is already an identity column")
     if column.default is not None or column.identity is not None:
         raise ObjectNotInStateError(f"{what} already has a default value")
-    base = action.options.name[-1] if action.options.name else f"{table.name}_{column.name}_seq"
-    name, number = base, 0
+    base = action.options.name[-1] if action.options.name else generated_name(table.name, column.name, "seq")
     dropped = {old.name for (kind, _), (old, new) in editor.changes.items() if kind == "sequence" and old is not None and new is None}
-    while editor.catalog.is_relation(schema_of(table), name) and name not in dropped:
-        number += 1
-        name = f"{base}{number}"
+    name = free_sequence_name(
+        base, table.name, [column.name], lambda each: editor.catalog.is_relation(schema_of(table), each) and each not in dropped
+    )
     sequence_id = await editor.new_id()
     editor.add_sequence(
         _replace(

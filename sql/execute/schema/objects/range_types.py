@@ -22,6 +22,7 @@ from dsdb.sql.execute.objects.user_types import check_type_is_free
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.parse.dialect.cursor import TableName
 from dsdb.sql.parse.schema.user_types import CreateRangeType
+from dsdb.sql.text.names import cut_name, generated_name
 from dsdb.sql.types.sql_type import RangeName, SqlType, plain_type
 
 
@@ -37,7 +38,7 @@ def plan_range_type(statement: CreateRangeType, binder: StatementBinder) -> DdlP
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         *path, name = statement.name
         subtype = _subtype(statement, binder.for_catalog(editor.catalog))
-        default = (*path, name.replace("range", "multirange", 1) if "range" in name else f"{name}_multirange")
+        default = (*path, cut_name(name.replace("range", "multirange", 1)) if "range" in name else generated_name(name, "", "multirange"))
         single, multiple = await new_name(statement.name, editor), await new_name(statement.multirange or default, editor)
         if (single.name, single.schema_id) == (multiple.name, multiple.schema_id):
             raise DuplicateObjectError(f'type "{name}" already exists')
