@@ -15,6 +15,8 @@ from typing import NamedTuple, NewType
 Timestamp = NewType("Timestamp", int)
 
 COUNTER_BITS = 18
+SPACING = 256
+"""A timestamp is the last of so many numbers from the oracle, or of more.  The others become the positions of its changes (rule 58)."""
 MIN_TIMESTAMP = Timestamp(0)
 MAX_TIMESTAMP = Timestamp(2**64 - 1)
 

@@ -216,6 +216,7 @@ class NodeParts:
             has_older_nodes=self.directory.has_version_0_1,
             can_change_blocks=self.store.cluster_format.can_change_blocks,
             can_write_pages=self.store.cluster_format.can_write_pages,
+            has_publications=lambda: self.leases.newest is not None and self.leases.newest.has_publications(),
             announce=self._announce,
         )
         self.sequences = NodeSequences(

@@ -6,7 +6,7 @@
 
 Invariants (rule 1):
 - A request is served only by a round that was sent after the request was made.  Timestamps are never cached.
-- Each request gets its own timestamp.
+- Each request gets its own timestamp, and nobody gets the numbers just below it (rule 58).
 - A request fails at its own deadline, or at the end of the round that it waits for (B22).
 """
 
@@ -27,7 +27,7 @@ from dsdb.ranges import RangeCache
 from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, RpcError
 from dsdb.rpc.errors import STOPPING
-from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, SPACING, TimeLine, Timestamp
 
 TIMEOUT_S = 8.0
 """Time after which a request that found no oracle fails."""
@@ -160,9 +160,10 @@ class OracleClient:
         if not self._waiting or self._rounds_in_flight >= ROUNDS_IN_FLIGHT_MAX:
             return
         answers, self._waiting, target, call = self._waiting, [], self.other_node(), None
+        request = IssueRequest(len(answers) * SPACING)
         if target is not None:
             with suppress(NotSent):
-                call = self._peers.begin_call(target, ISSUE, IssueRequest(len(answers)), deadline=self._clock.now() + CALL_TIMEOUT_S)
+                call = self._peers.begin_call(target, ISSUE, request, deadline=self._clock.now() + CALL_TIMEOUT_S)
         if call is None:
             _fail(answers)
         else:
@@ -172,21 +173,22 @@ class OracleClient:
     def _end_round(self, answers: list[Pending[Timestamp]], call: Pending[IssueReply]) -> None:
         self._rounds_in_flight -= 1
         try:
-            first = self._take(call.result(), len(answers))
+            last = self._take(call.result(), len(answers) * SPACING)
         except (KvError, RpcError) as error:
             self._learn(error)
             answers, self._waiting = answers + self._waiting, []
             _fail(answers)
             return
-        for ts, answer in enumerate(answers, first):
-            answer.settle(Timestamp(ts))
+        for place, answer in enumerate(answers, 1 - len(answers)):
+            answer.settle(Timestamp(last + place * SPACING))
         if self._waiting:
             self._send_soon()
 
     def _take(self, reply: IssueReply, count: int) -> Timestamp:
+        """Return the last timestamp of a reply."""
         self._line = reply.line
-        self.observe_fresh(Timestamp(reply.first + count - 1))
-        return reply.first
+        self.observe_fresh(last := Timestamp(reply.first + count - 1))
+        return last
 
     async def fresh(self, *, timeout_s: float = TIMEOUT_S) -> Timestamp:
         """Return a fresh timestamp.  Raises KvError Unavailable."""
@@ -203,20 +205,24 @@ class OracleClient:
         finally:
             self._retrying -= 1
 
-    async def _search(self, deadline: float) -> Timestamp:
-        """Look for the oracle, and take one timestamp from it."""
+    async def fresh_with_room(self, room: int, *, timeout_s: float) -> Timestamp:
+        """Return a fresh timestamp below which nobody gets `room` numbers.  Raises KvError Unavailable."""
+        return await self._search(self._clock.now() + timeout_s, room + -room % SPACING + SPACING)
+
+    async def _search(self, deadline: float, count: int = SPACING) -> Timestamp:
+        """Look for the oracle, take some timestamps from it, and return the last one."""
         reason = "the system range is not known"
         while True:
             target = self._target()
             timeout_s = min(CALL_TIMEOUT_S, max(deadline - self._clock.now(), 0.0))
             try:
                 if target == self._node_id:
-                    self.observe(ts := await self._issuer.issue(1, timeout_s=timeout_s))
+                    self.observe(ts := Timestamp(await self._issuer.issue(count, timeout_s=timeout_s) + count - 1))
                     return ts
                 if target is not None:
-                    reply = await self._peers.call(target, ISSUE, IssueRequest(1), timeout_s=timeout_s)
+                    reply = await self._peers.call(target, ISSUE, IssueRequest(count), timeout_s=timeout_s)
                     self._note_leaseholder(target)
-                    return self._take(reply, 1)
+                    return self._take(reply, count)
             except (KvError, NotSent, ReplyLost, CallFailed) as error:
                 self._learn(error)
                 reason = str(error)

@@ -27,6 +27,7 @@ from dsdb.storage.timestamp import (
     BEHIND_FACTOR,
     COUNTER_BITS,
     MIN_TIMESTAMP,
+    SPACING,
     TimeLine,
     Timestamp,
     from_milliseconds,
@@ -43,8 +44,10 @@ STEP_FACTOR = BEHIND_FACTOR
 """Maximum speed of the physical part, in milliseconds per elapsed millisecond, while it catches up with the wall clock."""
 FIRST_MS = 1_600_000_000_000
 """A time in milliseconds since the epoch, before dsdb existed.  A mark below it was never raised."""
+RESERVE_MS = SPACING
+"""Timestamps stay so far below the mark, which leaves 2**18 of them for reads if it cannot be raised."""
 LATE_MS = 100
-"""If the physical part is ahead of the mark by more than this, new timestamps wait for a higher mark."""
+"""If the physical part is ahead of that bound by more than this, new timestamps wait for a higher mark."""
 RETRY_S = 0.05
 """Pause after a failure to raise the mark."""
 
@@ -101,7 +104,10 @@ class Issuer:
         return Timestamp(self._next - 1)
 
     def issue_nowait(self, count: int = 1) -> Timestamp | None:
-        """Issue `count` consecutive timestamps and return the first, or None if this node cannot at once."""
+        """Issue `count` consecutive timestamps and return the first, or None if this node cannot at once.
+
+        They end just below a multiple of SPACING, and follow fractions of a millisecond, so the last one has room below it (rule 58).
+        """
         term = self._system_range.lease_term(SYSTEM_RANGE)
         if term is None or term != self._term:
             if term is not None:
@@ -109,13 +115,14 @@ class Issuer:
             return None
         now_ms = self._advance()
         left_ms = (self._limit >> COUNTER_BITS) - now_ms
-        if left_ms < -LATE_MS and not self._is_stuck:
+        if left_ms < RESERVE_MS - LATE_MS and not self._is_stuck:
             # An idle oracle does not raise its mark.  The first write after a pause waits for a new mark, or its rows would seem older than
             # they are.
             self._raise_wanted.set()
             return None
         # While the mark cannot be raised, for instance because all disks are full, continue just below the old one, so that reads work.
-        first = max(self._next, min(now_ms << COUNTER_BITS, self._limit - (1 << COUNTER_BITS)))
+        first = max(self._next, min(int(self._physical_ms * 2**COUNTER_BITS), self._limit - (RESERVE_MS << COUNTER_BITS)))
+        first += -(first + count) % SPACING
         if first + count > self._limit:
             self._raise_wanted.set()
             return None

@@ -20,7 +20,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import aclosing
 from copy import copy
 from functools import partial
-from typing import NamedTuple, NoReturn, TypeVar
+from typing import NamedTuple, NoReturn, TypeAlias, TypeVar
 
 import trio
 
@@ -34,6 +34,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import VERSION_KEY, Cut, decoded_rows, load_catalog, read_cuts
 from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.jobs.replication_slots import REACH
 from dsdb.sql.catalog.jobs.subscriptions import ORIGINS
 from dsdb.sql.catalog.row_layouts import is_rewritten
 from dsdb.sql.errors import (
@@ -54,6 +55,7 @@ from dsdb.storage.timestamp import Timestamp, after, before, from_milliseconds
 log = logging.getLogger("dsdb.publishing")
 
 T = TypeVar("T")
+Send: TypeAlias = Callable[[Messages, Timestamp | None], Awaitable[None]]
 
 BUSY_PAUSE_S, IDLE_PAUSE_S = 0.1, 0.2
 """Pause after a round with changes, and after one without.  A commit waits for two pauses at most."""
@@ -118,16 +120,17 @@ class CommitStream:
         if missing := [name for name in self._names if name not in known]:
             raise UndefinedObjectError(f'publication "{missing[0]}" does not exist')
 
-    async def run(self, send: Callable[[Messages, Timestamp | None], Awaitable[None]]) -> NoReturn:
+    async def run(self, send: Send, check: Callable[[], Awaitable[None]]) -> NoReturn:
         """Send the stream until cancelled.  Raises VersionsGoneError, and other SqlErrors.
 
-        send: takes the next messages; and at the end of a step the position before which all transactions were sent, else None.
+        send: takes the next messages; and at the end of a step a position before which all transactions were sent, else None.
+        check: is awaited between reading changes and sending them, and may end the stream.
         """
         goal = await self._patiently(self._fresh)
         while True:
             began, has_changes = trio.current_time(), False
             while self._resolved < goal:
-                has_changes |= await self._step(goal, send)
+                has_changes |= await self._step(goal, send, check)
             self.is_behind, busy_s = False, trio.current_time() - began
             # A read at a fresh timestamp would make the commits that are under way take later ones, and check their reads again.
             goal = await self._patiently(self._fresh)
@@ -150,11 +153,13 @@ class CommitStream:
                 log.info("a stream of changes reads again: %s", error)
             await trio.sleep(RETRY_S)
 
-    async def _step(self, goal: Timestamp, send: Callable[[Messages, Timestamp | None], Awaitable[None]]) -> bool:
+    async def _step(self, goal: Timestamp, send: Send, check: Callable[[], Awaitable[None]]) -> bool:
         """Send the transactions up to a timestamp, or the first ones.  Return whether there were changes."""
         until = min(goal, Timestamp(self._resolved + from_milliseconds(self._window_ms)))
         with SortedChanges(self._services.engine.spill_directory) as changes:
             step = await self._patiently(lambda: self._read(changes, until))
+            if not changes.is_empty:
+                await self._patiently(check)
             for messages in self._encoder.pieces(changes, step.parts):
                 await send(messages, None)
                 await trio.lowlevel.checkpoint()
@@ -163,7 +168,8 @@ class CommitStream:
                 self._window_ms = max(self._window_ms // 2, WINDOW_MIN_MS)
             elif step.until == until < goal:
                 self._window_ms = min(self._window_ms * 2, WINDOW_MAX_MS)
-            await send([], after(step.until))
+            # Any other end of a step may lie among the positions of the next transaction's changes.
+            await send([], after(goal) if step.until == goal else Timestamp(step.until - REACH))
             return not changes.is_empty
 
     # ---- Reading ----

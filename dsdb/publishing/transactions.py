@@ -3,7 +3,8 @@
     Begin ▸ Origin ▸ Truncate ▸ all deletes ▸ for each table: its updates (`update_order`), then its inserts ▸ Commit
                      └─ once for each part, if schema changes have cut the transaction ─────────────────────┘
 
-A transaction that has committed at timestamp T has the position T, and ends at T + 1.
+A transaction that has committed at timestamp T has the position T, and ends at T + 1.  Its Begin and each change have a position below T
+(`positions`).  Origin, Type and Relation repeat that of the Begin or row before them, because Debezium accepts only positions of these.
 
 Invariants:
 - A transaction without a published change is left out.
@@ -11,13 +12,14 @@ Invariants:
 - Memory is bounded, however large a transaction is.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from dsdb.protocol.postgres.replication_messages import begin_message, commit_message, origin_message, truncate_message
+from dsdb.publishing.positions import positions_below
 from dsdb.publishing.relations import Header, Relation
 from dsdb.publishing.sorted_changes import CHANGE_BYTES, PART_RANKS, Change, Kind, SortedChanges
 from dsdb.publishing.update_order import Step, in_safe_order, moves_entries
@@ -55,10 +57,14 @@ class TransactionEncoder:
         self._messages: Messages = []
         self._bytes = 0
         self._ts = 0
+        self._positions: Iterator[int] = iter(())
+        """Those that the transaction has left."""
+        self._position = 0
+        """Of its Begin or its last row."""
         self._has_begun = False
         self._origin: bytes | None = None
 
-    def pieces(self, changes: Iterable[Change], parts: Sequence[Tables]) -> Iterator[Messages]:
+    def pieces(self, changes: SortedChanges, parts: Sequence[Tables]) -> Iterator[Messages]:
         """Yield the messages for some whole transactions, a few at a time.  A piece may be empty.  Raises SqlErrors."""
         for count, _ in enumerate(self._encode(changes, parts), start=1):
             if self._bytes >= PIECE_BYTES or count % PIECE_CHANGES == 0:
@@ -69,13 +75,15 @@ class TransactionEncoder:
         messages, self._messages, self._bytes = self._messages, [], 0
         return messages
 
-    def _encode(self, changes: Iterable[Change], parts: Sequence[Tables]) -> Iterator[None]:
+    def _encode(self, changes: SortedChanges, parts: Sequence[Tables]) -> Iterator[None]:
         """Add the messages, and yield after each change."""
+        ahead = groupby(changes, itemgetter(0))
         for (ts, rank, kind, table_id), group in groupby(changes, itemgetter(0, 1, 2, 3)):
             tables = parts[rank // PART_RANKS]
             if ts != self._ts:
                 self._commit()
                 self._ts, self._origin = ts, None
+                self._positions = positions_below(ts, (yield from _positions_needed(next(ahead)[1])))
             if kind == Kind.ORIGIN:
                 *_, key, value = next(group)
                 self._origin = origin_message(*origin_of(key or b"", value or b""))
@@ -101,7 +109,8 @@ class TransactionEncoder:
         for header in headers:
             self._announce(header)
         if headers:
-            self._add(truncate_message(list(dict.fromkeys([each.oid for each in headers])), restarts_identity=tables.restarts_identity))
+            oids = list(dict.fromkeys([each.oid for each in headers]))
+            self._add(next(self._positions), truncate_message(oids, restarts_identity=tables.restarts_identity))
 
     def _updates(self, relation: Relation, changes: Iterator[Change]) -> Iterator[None]:
         """Add the updates of one table.  Those of unique columns wait for the others, to be put in order."""
@@ -151,24 +160,28 @@ class TransactionEncoder:
         old, new = step
         if old is not None:
             self._announce(relation.old_header)
-            self._add(relation.delete(old) if new is None else relation.update(old, new))
+            self._add_next(relation.delete(old) if new is None else relation.update(old, new))
         elif new is not None:
             self._announce(relation.header)
-            self._add(relation.insert(new))
+            self._add_next(relation.insert(new))
 
     def _announce(self, header: Header) -> None:
         if not self._has_begun:
             self._has_begun = True
-            self._add(begin_message(self._ts, self._time_us, _FIRST_ID + self._ts % _IDS))
+            self._add_next(begin_message(self._ts, self._time_us, _FIRST_ID + self._ts % _IDS))
             if self._origin is not None:
-                self._add(self._origin)
+                self._add(self._position, self._origin)
         if self._headers.get(header.oid) != header:
             self._headers[header.oid] = header
             for message in header.messages:
-                self._add(message)
+                self._add(self._position, message)
 
-    def _add(self, message: bytes) -> None:
-        self._messages.append((self._ts, message))
+    def _add_next(self, message: bytes) -> None:
+        self._position = next(self._positions)
+        self._add(self._position, message)
+
+    def _add(self, position: int, message: bytes) -> None:
+        self._messages.append((position, message))
         self._bytes += len(message)
 
     def _commit(self) -> None:
@@ -179,3 +192,13 @@ class TransactionEncoder:
     @property
     def _time_us(self) -> int:
         return self._ts * 1000 >> COUNTER_BITS
+
+
+def _positions_needed(changes: Iterable[Change]) -> Generator[None, None, int]:
+    """Count the positions that a transaction can need, and yield now and then.  An update may be sent as a delete and an insert."""
+    count = 1
+    for seen, change in enumerate(changes, start=1):
+        count += 2 if change[2] == Kind.UPDATE else 1
+        if seen % PIECE_CHANGES == 0:
+            yield
+    return count

@@ -53,6 +53,7 @@ class TransactionFactory:
         has_older_nodes: Callable[[], bool] = lambda: False,
         can_change_blocks: Callable[[], bool] = lambda: True,
         can_write_pages: Callable[[], bool] = lambda: True,
+        has_publications: Callable[[], bool] = lambda: False,
         announce: Callable[[Announcement], None] = lambda _: None,
     ) -> None:
         """worker: a thread for long computations; without one they run on the event loop.  announce: tells all nodes of notifications."""
@@ -71,6 +72,7 @@ class TransactionFactory:
             has_older_nodes=has_older_nodes,
             can_change_blocks=can_change_blocks,
             can_write_pages=can_write_pages,
+            has_publications=has_publications,
             notifier=self.notifier,
             new_attempt=attempts.make,
         )

@@ -29,12 +29,13 @@ ROUNDS_MAX = 20
 class FlushedCommit:
     """The commit of one attempt.  `plan` has its reads, and no writes."""
 
-    def __init__(self, flushed: FlushedWrites, counters: TxnCounters, plan: CommitPlan) -> None:
+    def __init__(self, flushed: FlushedWrites, counters: TxnCounters, plan: CommitPlan, room: int = 0) -> None:
         self._flushed = flushed
         self._counters = counters
         self._plan = plan
         self._sender = flushed.sender()
         """One sender for the whole commit, so that the abort does not repeat the full wait of a refresh that got no answer."""
+        self._sender.room = room
         self._may_be_committed = False
         """A request to commit the record got no answer."""
 

@@ -63,7 +63,7 @@ class OneRangeCommit:
         """Send the commit to the cached leaseholder, which is enough for most transactions.  Return None if that would need a wait."""
         plan, sender = self.plan, self._sender
         entry = sender.router.cache.lookup(self._least)
-        if entry is None or self._greatest >= entry.end_key:
+        if entry is None or self._greatest >= entry.end_key or sender.room:
             return None
         if plan.present or (plan.reads and (plan.reads[0].start < entry.start_key or plan.reads[-1].end > entry.end_key)):
             return None
@@ -148,14 +148,15 @@ class OneRangeCommit:
         whole = Span(entry.start_key, entry.end_key)
         if self._greatest >= whole.end:
             return None
-        if not plan.present and (not plan.reads or (whole.start <= plan.reads[0].start and plan.reads[-1].end <= whole.end)):
+        is_chosen_here = bool(plan.present or self._sender.room)
+        if not is_chosen_here and (not plan.reads or (whole.start <= plan.reads[0].start and plan.reads[-1].end <= whole.end)):
             # The usual case, in which thousands of spans need not be cut one by one.
             return self._request(entry, ts, plan.reads, has_other_reads=False)
         elsewhere = spans_outside(plan.reads, whole)
-        has_other_reads = bool(elsewhere or plan.present)
+        has_other_reads = is_chosen_here or bool(elsewhere)
         if has_other_reads:
-            # The gateway chooses the timestamp, because only it refreshes present keys, and the reads in other ranges.  It refreshes
-            # before each send, because a split may have moved some reads to another range.
+            # The gateway chooses the timestamp, because only it asks for room, and refreshes present keys and the reads in other ranges.
+            # It refreshes before each send, because a split may have moved some reads to another range.
             ts = plan.read_ts if ts is None else ts
             assert ts is not None
             try:

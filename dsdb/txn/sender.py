@@ -38,6 +38,9 @@ CUTS_MAX = 10
 class Sender:
     """One for each transaction, and for each background job."""
 
+    room = 0
+    """Numbers that must stay unused below its timestamps, if the oracle's spacing is too small (rule 58)."""
+
     def __init__(self, router: Router, oracle: OracleClient, patience_s: float = PATIENCE_S) -> None:
         self.router = router
         self.oracle = oracle
@@ -84,7 +87,8 @@ class Sender:
         began = self._begin()
         try:
             while True:
-                ts = await self.oracle.fresh(timeout_s=self.patience_s)
+                fresh = partial(self.oracle.fresh_with_room, self.room) if self.room else self.oracle.fresh
+                ts = await fresh(timeout_s=self.patience_s)
                 if ts > above:
                     return ts
         finally:

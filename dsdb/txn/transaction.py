@@ -21,7 +21,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from dsdb.kv.errors import KvError
+from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
 from dsdb.kv.requests import NODE_COMMIT_BYTES_MAX, NODE_COMMIT_ITEMS_MAX
@@ -39,9 +39,10 @@ from dsdb.sql.ports.transactions import (
 )
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import SPACING, Timestamp
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
 from dsdb.txn.buffered_commit import BufferedCommit, finish_commit
+from dsdb.txn.commit_plan import refresh
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import BLOCKED_MAX, FlushedWrites
 from dsdb.txn.isolation.checks import Check, Checks
@@ -61,6 +62,12 @@ FIRST_TS_AGE_MAX_S = 1.0
 """If the last read is older, the record gets a fresh first_ts.  An old one restarts the transaction if the lease has moved since."""
 MANY_WRITES = 1_024
 """With at least so many writes, a commit first waits until this node has resolved its own large transactions."""
+SPACED_WRITES_MAX = SPACING // 2 - 8
+"""Writes whose positions fit below any timestamp.  An update may be sent as two changes, and Begin and Truncate have positions too."""
+ROOM_PER_WRITE = 6
+"""Numbers for each write of a larger transaction, whose positions take only every second one (`dsdb.publishing.positions`)."""
+ROOM_MAX = 1 << 28
+"""One second of timestamps, which the oracle's mark always covers."""
 
 
 class KvTransaction(TxnReads, eq=False):
@@ -245,6 +252,8 @@ class KvTransaction(TxnReads, eq=False):
             await self._before_commit(self._raise_commit_ts())
         if len(self._buffer.by_key) >= MANY_WRITES:
             await self.wait_for_large()
+        if (self._flushed is not None or len(self._buffer.by_key) > SPACED_WRITES_MAX) and self._services.has_publications():
+            await self._before_commit(self._take_room())
         while self._flushed is None:
             try:
                 committed_at = await self._commit_buffer(deadline)
@@ -263,7 +272,8 @@ class KvTransaction(TxnReads, eq=False):
         # The last flush may wait for other transactions, so it must not delay a cancellation as the commit does.
         await self._before_commit(self._flush())
         snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
-        commit = FlushedCommit(self._flushed, self._services.counters, self._plan(snapshot, deadline, has_writes=False))
+        plan = self._plan(snapshot, deadline, has_writes=False)
+        commit = FlushedCommit(self._flushed, self._services.counters, plan, self._sender.room)
         try:
             committed_at = await finish_commit(commit.run(), self._services.counters)
         except BaseException:
@@ -309,6 +319,34 @@ class KvTransaction(TxnReads, eq=False):
             found = self.port_error(error)
             self._services.counters.note_end(found)
             raise found from error
+
+    async def _take_room(self) -> None:
+        """Move to a timestamp with room for the positions of all changes, if that cannot fail the commit (rule 58).  Raises PortError."""
+        sender = self._sender
+        sender.room = min(ROOM_PER_WRITE * (self.describe().writes + SPACING), ROOM_MAX)
+        try:
+            if self._weak is not None:
+                self._weak.note_timestamp(await sender.fresh(), sender.now())
+            elif all(end == key_after(key) for key, end in self._snapshot.reads.merged()):
+                await self._move_unless_changed(await sender.fresh())
+        except KvError as error:
+            raise self.port_error(error) from error
+
+    async def _move_unless_changed(self, ts: Timestamp) -> None:
+        """Move reads of single keys to a timestamp, unless a key has changed that the transaction does not write.  Raises KvError."""
+        plan, laid = self._plan(self._snapshot, None, has_writes=False), () if self._flushed is None else self._flushed.spans
+        written, others = list[Span](), list[Span]()
+        for span in plan.reads:
+            (written if span.start in self._buffer.by_key or any(map(span.overlaps, laid)) else others).append(span)
+        try:
+            # These come first, because a refresh of written keys keeps the commit from its read timestamp, also if it fails.
+            await refresh(self._sender, self._services.counters, plan, others, ts)
+        except KvError as error:
+            if isinstance(error.detail, Conflict):
+                return
+            raise
+        await refresh(self._sender, self._services.counters, replace(plan, present=()), written, ts)
+        self._set_read_ts(self._snapshot, ts)
 
     async def _before_commit(self, step: Awaitable[T]) -> T:
         """Take a step after whose failure nothing is committed, and others need not wait any longer."""
@@ -372,7 +410,7 @@ class KvTransaction(TxnReads, eq=False):
     def _node_commit(self) -> NodeCommit | None:
         """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""
         buffer, services, snapshot = self._buffer, self._services, self._snapshot
-        is_small = len(buffer.by_key) <= NODE_COMMIT_ITEMS_MAX and buffer.size_bytes <= NODE_COMMIT_BYTES_MAX
+        is_small = len(buffer.by_key) <= NODE_COMMIT_ITEMS_MAX and buffer.size_bytes <= NODE_COMMIT_BYTES_MAX and not self._sender.room
         groups = self._sender.router.cached_groups(sorted(buffer.by_key)) if is_small and services.cleaner.can_commit_at_nodes() else None
         if not groups or (first := groups[0][0]).leaseholder is None or any(entry.leaseholder != first.leaseholder for entry, _ in groups):
             return None

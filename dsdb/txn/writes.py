@@ -51,6 +51,7 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     """Whether all nodes read blocks with pages."""
     can_change_blocks: Callable[[], bool]
     """Whether rule 48 applies.  Not as long as nodes of dsdb 0.1 may return."""
+    has_publications: Callable[[], bool]
     notifier: NotificationSender
     new_attempt: Callable[[], AttemptId]
 

@@ -291,6 +291,10 @@ class Catalog:
         """List the publications of a database, oldest first."""
         return tuple([self._by_id[_MEMBER][number] for number in self._mentioned.get(("publication", database_id, ""), ())])
 
+    def has_publications(self) -> bool:
+        """Tell whether any database has a publication."""
+        return any(self.publications(each.database_id) for each in (IMPLICIT_DATABASE, *self.databases()))
+
     def routines(self, database_id: int, schema_id: int, name: str) -> Sequence[RoutineDescriptor]:
         """Find the routines of a name in a schema.  schema_id: 0, or the id of the database, for `public`."""
         return [each for each in self.members_named(schema_id or database_id, name) if isinstance(each, RoutineDescriptor)]

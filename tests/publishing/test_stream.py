@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from types import SimpleNamespace
 
 import msgspec
@@ -18,7 +19,7 @@ from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
 from dsdb.storage.keys import encode_id
 from dsdb.store.requests.change_reads import ChangeReads
-from tests.node.hosts import Host, Hosts, simulate
+from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.publishing.consumer import Connection, Consumer, RefusedError, connect
 from tests.session.postgres_client import query
 
@@ -81,6 +82,14 @@ def on_a_node(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
         simulate(body)
 
     return run
+
+
+async def three_nodes(hosts: Hosts) -> list[Host]:
+    nodes = [Host(name, Address(f"10.0.0.{number}", 7432)) for number, name in enumerate("abc", 1)]
+    for place, node in enumerate(nodes):
+        await hosts.start(node, *nodes[:place])
+    await until(lambda: has_replicas(nodes[0], {1, 2, 3}))
+    return nodes
 
 
 def refused(sqlstate: str) -> pytest.RaisesExc[RefusedError]:
@@ -374,6 +383,39 @@ async def test_a_slot_has_one_consumer_and_remembers_its_position(scene: Scene) 
     await scene.sender.stream.send_all(query("SET statement_timeout = 0") + query("DROP_REPLICATION_SLOT s WAIT"))
     await scene.sql.rows("SELECT pg_sleep(1), pg_terminate_backend(active_pid) FROM pg_replication_slots")
     assert [(await scene.sender.ask())[-2] for _ in range(2)] == ["C SET", "C DROP_REPLICATION_SLOT"]
+
+
+@pytest.mark.parametrize("victim", [0, 2])
+def test_a_slot_fails_over_within_seconds_and_its_former_sender_stops(victim: int) -> None:
+    async def body(hosts: Hosts) -> None:
+        nodes, network = await three_nodes(hosts), hosts.network
+        sql, former = await connect(network, nodes[1].address), Consumer()
+        await sql.rows("CREATE TABLE t (id INT PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t")
+        await sql.rows("SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
+        await former.start(await connect(network, nodes[victim].address, replication="database"), "s")
+        sender, consumer = await connect(network, nodes[1].address, replication="database"), Consumer()
+        await trio.sleep(4)
+        with refused("55006"):
+            await consumer.start(sender, "s")
+
+        async def has_begun() -> bool:
+            with suppress(RefusedError):
+                await consumer.start(sender, "s")
+                return True
+            return False
+
+        for other in nodes[:victim] + nodes[victim + 1 :]:
+            network.block(other.name, nodes[victim].name)
+            network.block(nodes[victim].name, other.name)
+        await until(has_begun, timeout_s=6)
+        await sql.rows("INSERT INTO t VALUES (1)")
+        network.heal()
+        assert await consumer.until(await sql.position()) == [["relation t d *id", "insert t 1"]]
+        with refused("55006"):
+            await former.until(2**63)
+        assert not former.tables
+
+    simulate(body)
 
 
 @on_a_node

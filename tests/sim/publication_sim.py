@@ -3,17 +3,20 @@
     python -m tests.sim.publication_sim --seed N [--search MINUTES]
 
 Each transfer changes two accounts, counts up their versions, and adds a row to a journal.  The consumer connects to any node, and to
-another one after each failure.
+another one after each failure.  A second consumer follows the journal and a table that gets batches of rows.  It also stops within
+transactions, and resumes as Debezium does.
 
 Invariants:
 - Each transaction of the stream is exactly one transfer, so the copy always balances.
 - The versions of an account arrive in order, without a gap or a repetition.
 - Each acknowledged transfer arrives before the stream passes a position that was taken after it.
 - In the end, the copy equals the tables.
+- The second consumer gets each row once, at rising positions.
 """
 
 import itertools
 from collections import Counter
+from contextlib import suppress
 
 import trio
 
@@ -21,6 +24,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.types.builtin.pg_lsn import lsn_number
 from tests.checkers.history import Violation
 from tests.publishing.consumer import Consumer, RefusedError, Transaction, connect
+from tests.publishing.resuming_consumer import ResumingConsumer
 from tests.sim import feature_search, node_sim
 from tests.sim.node_clients import Model
 from tests.sim.node_faults import Faults
@@ -32,6 +36,7 @@ ACCOUNTS = 12
 SILENCE_S = 8.0
 """After this the consumer takes its node for dead."""
 CATCH_UP_S = 90.0
+BATCH_ROWS = (2, 30, 120, 130, 400)
 EXPECTED = ("08006", "40001", "40003", "55006", "55P03", "57P01", "57P03")
 
 
@@ -52,14 +57,17 @@ class PublicationSimulation(Simulation):
             await self.create_tables()
             async with trio.open_nursery() as consuming:
                 consuming.start_soon(self.consume)
+                consuming.start_soon(self.resume)
                 async with trio.open_nursery() as writers:
                     for host in self.hosts:
                         writers.start_soon(self.write, host)
                     writers.start_soon(self.split)
+                    writers.start_soon(self.write_batches)
                     await Faults(self).run()
                     await self.kill_sender()
                     writers.cancel_scope.cancel()
                 await self.check_copy()
+                await self.check_resumed()
                 consuming.cancel_scope.cancel()
             self.nursery.cancel_scope.cancel()
         return self.model
@@ -71,6 +79,10 @@ class PublicationSimulation(Simulation):
         await self.set_up()
         await self.patiently(0, "CREATE PUBLICATION p FOR TABLE accounts, journal")
         await self.patiently(0, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
+        await self.patiently(0, "CREATE TABLE batches (id INT PRIMARY KEY)")
+        await self.patiently(0, "CREATE PUBLICATION q FOR TABLE journal, batches")
+        await self.patiently(0, "SELECT pg_create_logical_replication_slot('r', 'pgoutput')")
+        self.resuming = ResumingConsumer(lambda: self.open(self.any_host()), "r", "q")
         self.consumer.tables["accounts"] = [{"id": str(number), "balance": "0", "version": "0"} for number in range(ACCOUNTS)]
 
     async def kill_sender(self) -> None:
@@ -111,6 +123,14 @@ class PublicationSimulation(Simulation):
                 await session.end()
         scope.cancel()
 
+    async def write_batches(self) -> None:
+        for first in itertools.count(1_000_000, 1_000):
+            await trio.sleep(self.chance.uniform(0, 1.5))
+            if (host := self.any_host()).is_up and host.node is not None:
+                rows = ", ".join([f"({first + number})" for number in range(self.chance.choice(BATCH_ROWS))])
+                with trio.move_on_after(2), suppress(SqlError):
+                    await node_sim.execute(host.node, f"INSERT INTO batches VALUES {rows}")
+
     async def split(self) -> None:
         for table, key in (("accounts", 4), ("journal", 10), ("accounts", 8), ("journal", 40)):
             await trio.sleep(self.chance.uniform(0.5, 2))
@@ -122,12 +142,43 @@ class PublicationSimulation(Simulation):
                         continue
                     self.model.events["splits beside the stream"] += 1
 
-    # ---- The consumer ----
+    # ---- The consumers ----
+
+    def any_host(self) -> Host:
+        return self.chance.choice([host for host in self.hosts if host.is_up] or self.hosts)
+
+    async def resume(self) -> None:
+        resuming = self.resuming
+        while True:
+            await trio.sleep(0.2)
+            if not resuming.committed:
+                resuming.changes.clear()  # Debezium repeats its first transaction
+            with trio.move_on_after(SILENCE_S) as scope, suppress(OSError, trio.BrokenResourceError):
+                resuming.on_message = lambda: setattr(scope, "deadline", trio.current_time() + SILENCE_S)  # noqa: B023
+                try:
+                    await resuming.follow(self.chance.randint(1, 300))
+                    self.model.events["stops within a transaction"] += 1
+                except RefusedError as error:
+                    if error.args[0] not in EXPECTED:
+                        raise Violation(f"the stream has ended with {error}") from error
+
+    async def check_resumed(self) -> None:
+        """Write one more row, which the second consumer gets last."""
+        await self.patiently(0, "INSERT INTO batches VALUES (0) ON CONFLICT DO NOTHING")
+        rows = Counter([row[0] for row in await self.patiently(0, "TABLE journal UNION ALL TABLE batches")])
+        with trio.move_on_after(CATCH_UP_S):
+            while 0 not in self.resuming.inserted:  # noqa: ASYNC110 (no event to wait for)
+                await trio.sleep(0.2)
+        got, positions = Counter(self.resuming.inserted), [position for position, _ in self.resuming.changes]
+        if got != rows:
+            raise Violation(f"of {rows.total()} rows, {(rows - got).total()} have not arrived and {(got - rows).total()} have come twice")
+        if positions != sorted(set(positions)):
+            raise Violation("the positions of the changes do not rise")
 
     async def consume(self) -> None:
         while True:
             await trio.sleep(0.2)
-            host, connection = self.chance.choice([host for host in self.hosts if host.is_up] or self.hosts), None
+            host, connection = self.any_host(), None
             with trio.move_on_after(SILENCE_S) as scope:
                 try:
                     connection = await self.open(host)

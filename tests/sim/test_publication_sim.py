@@ -7,7 +7,7 @@ import pytest
 
 from tests.sim.publication_sim import simulate
 
-WANTED = {"transfers streamed": 100, "streams begun": 5, "splits beside the stream": 3}
+WANTED = {"transfers streamed": 100, "streams begun": 5, "splits beside the stream": 3, "stops within a transaction": 5}
 
 
 @pytest.mark.long

@@ -12,6 +12,7 @@ Invariants:
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 
 import msgspec
 import trio
@@ -21,7 +22,7 @@ from dsdb.protocol.postgres.replication_messages import COPY_BOTH, StandbyStatus
 from dsdb.publishing import CommitStream, Messages, VersionsGoneError
 from dsdb.session.postgres.copying import CopyConnection
 from dsdb.sql.catalog.jobs.replication_slots import Slot
-from dsdb.sql.errors import QueryCanceledError, SqlConnectionError, SqlError
+from dsdb.sql.errors import ObjectInUseError, QueryCanceledError, SqlConnectionError, SqlError
 from dsdb.sql.execute.context.replication_slots import Slots, lost_slot
 from dsdb.sql.execute.context.services import Services
 from dsdb.sql.ports.cluster import SenderInfo
@@ -67,7 +68,7 @@ class WalSender:
                     nursery.start_soon(self._end_all_with, work, nursery.cancel_scope)
         finally:
             self._session.end_stream()
-            with trio.move_on_after(LAST_STORE_S, shield=True):
+            with trio.move_on_after(LAST_STORE_S, shield=True), suppress(ObjectInUseError):
                 await self._store()
         if self._error is not None:
             raise self._error
@@ -87,7 +88,7 @@ class WalSender:
 
     async def _send_stream(self) -> None:
         try:
-            await self._stream.run(self._send_piece)
+            await self._stream.run(self._send_piece, partial(self._slots.check_used, self._info.slot))
         except VersionsGoneError as error:
             with suppress(PortError):
                 await self._slots.mark_lost(self._info.slot)
@@ -96,13 +97,13 @@ class WalSender:
     async def _send_piece(self, messages: Messages, position: Timestamp | None) -> None:
         async with self._sending:
             if messages:
-                # The last message is a Commit, or has the position of an unfinished transaction.
-                self._last_commit = Timestamp(messages[-1][0])
+                # The last message is a Commit, or lies below the timestamp of an unfinished transaction.
+                self._last_commit = max(Timestamp(messages[-1][0]), self._info.sent)
                 self._connection.queue_rows(data_messages(messages, self._services.now()))
                 self._note(sent=self._last_commit)
             if position is not None:
-                self._note(sent=position, is_behind=self._stream.is_behind)
-                self._connection.queue(keepalive(position, self._services.now(), wants_reply=False))
+                self._note(sent=max(position, self._info.sent), is_behind=self._stream.is_behind)
+                self._connection.queue(keepalive(self._info.sent, self._services.now(), wants_reply=False))
             if messages or position is not None:
                 await self._flush()
 
@@ -156,11 +157,13 @@ class WalSender:
                 await self._store()
 
     async def _store(self) -> None:
-        """Store the flushed position.  After a failure the consumer may only get some transactions again."""
+        """Store the flushed position.  After a failure the consumer may only get some transactions again.  Raises ObjectInUseError."""
         position = self._info.flushed
         if position > self._stored:
             try:
                 await self._slots.confirm(self._info.slot, position)
+            except ObjectInUseError:
+                raise
             except (PortError, SqlError) as error:
                 log.info("the position of replication slot %s was not stored: %s", self._info.slot, error)
             else:

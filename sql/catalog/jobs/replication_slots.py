@@ -3,6 +3,7 @@
     system_key("replication slot", name)  ─▶  Slot
 
 A *position* is what PostgreSQL calls an LSN.  It is a timestamp: the transactions that have committed below it lie before the position.
+The changes of a transaction have positions just below its timestamp (`dsdb.publishing.positions`).
 
 Invariants:
 - The position of a slot never goes back.
@@ -23,6 +24,8 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, before, from_millis
 SLOTS_MAX = 100
 """Slots in the cluster."""
 PLUGIN = "pgoutput"
+REACH = from_milliseconds(64)
+"""How far the changes of a transaction may lie below the end of an earlier one, unless there are millions."""
 
 
 class Slot(msgspec.Struct, frozen=True, array_like=True):
@@ -40,11 +43,18 @@ class Slot(msgspec.Struct, frozen=True, array_like=True):
     """The snapshot that it has exported, until its position moves."""
     is_lost: bool = False
     """Whether versions that it needs may be gone."""
+    user_pid: int = 0
+    """The session that has begun to use it last, and stops if this changes.  Nodes of version 4 neither set nor check it."""
+
+    @property
+    def restart(self) -> Timestamp:
+        """Its `restart_lsn`: no change that it will send lies below.  Debezium refuses to continue from a lower position."""
+        return Timestamp(self.position - REACH)
 
     @property
     def kept_since(self) -> Timestamp:
-        """The oldest timestamp at which its stream will read."""
-        return MAX_TIMESTAMP if self.is_lost else before(self.position)
+        """The oldest timestamp whose versions it keeps."""
+        return MAX_TIMESTAMP if self.is_lost else before(self.restart)
 
 
 class Retention(NamedTuple):

@@ -106,7 +106,7 @@ def moment_of(text: str, now: Timestamp) -> Timestamp:
 
 def _issued_at(moment: int, line: TimeLine | None) -> int:
     """Return the timestamp that was issued at a time of day.  Both differ only for a while after the oracle has started."""
-    return moment if line is None or moment <= 0 else from_milliseconds(line.at(moment >> COUNTER_BITS))
+    return moment if line is None or moment <= 0 else from_milliseconds(line.at(moment >> COUNTER_BITS)) + moment % 2**COUNTER_BITS
 
 
 def _moment(text: str, now: int) -> int:

@@ -3,7 +3,8 @@
 A session uses a slot under a replicated lock on its name (`dsdb.sql.execute.locks`).  The creator of a temporary slot keeps that lock.
 
 Invariants:
-- At most one session in the cluster uses a slot.  If its node dies, the slot is free once the node's locks are.
+- At most one session in the cluster uses a slot.  If its node falls silent, another session takes the lock away, long before the node's
+  other locks end.  The former user may still live, so it checks the slot's row before it sends changes or stores a position.
 - The row of a temporary slot without its lock, or of a slot without its database, counts as absent.  `dsdb.jobs.slot_watch` deletes it.
 - The changes of a slot commit at once, and are no part of the session's transaction.
 """
@@ -46,15 +47,18 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.lock_waits import ask_for, wait_granted
 from dsdb.sql.execute.context.services import Execution, Services
-from dsdb.sql.execute.locks.lock_rows import Lock, name_lock, read_queue
+from dsdb.sql.execute.locks.keeper import LEASE_MS, RENEW_S
+from dsdb.sql.execute.locks.lock_rows import Claim, Lock, decode_lease, name_lock, put_queue, read_queue, with_grants
 from dsdb.sql.ports.transactions import Transaction, TransactionRetryError
 from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
-from dsdb.storage.timestamp import Timestamp, after
+from dsdb.storage.timestamp import Timestamp, after, from_milliseconds
 
 T = TypeVar("T")
 
 TRIES = 20
 """Attempts to write the row of a slot while others write it."""
+SILENT_MS = int(RENEW_S * 1000) + 1_000
+"""Time since the last renewal of a node's locks after which its slots may be taken away."""
 FORMAT_OF_SLOTS = 4
 _NAME_CHARS_MAX = 63
 
@@ -97,6 +101,18 @@ async def existing_slots(txn: Transaction) -> tuple[list[tuple[Slot, int | None]
         else:
             absent.append(slot)
     return found, absent
+
+
+async def abandoned_claim(services: Services, txn: Transaction, name: str) -> Claim | None:
+    """Return the claim on a slot if its node has stopped renewing it, and no node that answers has its session.  Raises PortError."""
+    claim = next((each for each in await read_queue(txn, _lock_of(name).target) if each.is_granted), None)
+    if claim is None or not claim.pid or (slot := await read_slot(txn, name)) is None or slot.is_temporary or slot.user_pid != claim.pid:
+        return None
+    lease = decode_lease(*await txn.get([claim.lease_id.key]))
+    if lease is not None and await txn.read_timestamp() < lease.expiration - from_milliseconds(LEASE_MS - SILENT_MS):
+        return None
+    sessions, _ = await services.cluster.sessions()
+    return None if any(each.pid == claim.pid for each in sessions) else claim
 
 
 def _lock_of(name: str) -> Lock:
@@ -174,11 +190,26 @@ class Slots:
                 raise ObjectNotInStateError(f'replication slot "{name}" was not created in this database')
             if not (await retention(self._services)).left(slot):
                 raise lost_slot(name)
+            await self._change(name, lambda _: {"user_pid": self._session.pid})
             yield slot
 
+    async def check_used(self, name: str) -> None:
+        """Check that the session is still `using` a slot.  Raises ObjectInUseError."""
+        self._check_user(name, await read_slot(self._services.begin(), name))
+
+    def _check_user(self, name: str, slot: Slot | None) -> None:
+        if slot is None or slot.user_pid != self._session.pid:
+            detail = "This node was out of reach for some seconds."
+            raise ObjectInUseError(f'replication slot "{name}" was taken over by another session', detail=detail)
+
     async def confirm(self, name: str, position: Timestamp) -> None:
-        """Store a later position of a slot that the session is `using`."""
-        await self._change(name, lambda slot: {"position": position, "snapshot": None} if position > slot.position else {})
+        """Store a later position of a slot that the session is `using`.  Raises ObjectInUseError."""
+
+        def fields_of(slot: Slot) -> dict[str, Any]:
+            self._check_user(name, slot)
+            return {"position": position, "snapshot": None} if position > slot.position else {}
+
+        await self._change(name, fields_of)
 
     async def mark_lost(self, name: str) -> None:
         """Store that versions are gone which a slot needs."""
@@ -226,6 +257,7 @@ class Slots:
     async def _locked(self, name: str, *, waits: bool = False) -> AsyncIterator[None]:
         """Take the lock on a name.  Unless it is pinned, it ends with the statement.  Raises ObjectInUseError."""
         lock, locks = _lock_of(name), self._session.locks
+        await self._take_over(name)
         was_newer = locks.is_newer_than_reads
         [claim] = await ask_for([lock], self._session, self._services, may_wait=waits)
         # The lock protects no rows, so the open transaction keeps its snapshot.
@@ -241,6 +273,19 @@ class Slots:
             yield
         finally:
             locks.unpin(lock)
+
+    async def _take_over(self, name: str) -> None:
+        """Remove the claim on a slot, if it is abandoned."""
+        if (claim := await abandoned_claim(self._services, self._services.begin(), name)) is None:
+            return
+
+        async def write(txn: Transaction) -> None:
+            target = _lock_of(name).target
+            if claim in (queue := await read_queue(txn, target)) and (slot := await read_slot(txn, name)) is not None:
+                put_queue(txn, target, with_grants(tuple([each for each in queue if each != claim])))
+                put_slot(txn, msgspec.structs.replace(slot, user_pid=0))
+
+        await self._commit(write)
 
 
 def _check_name(name: str) -> None:

@@ -14,7 +14,7 @@ from dsdb.sql.execute.catalog_views.hidden_values import Viewer
 from dsdb.sql.execute.catalog_views.pg_catalog.activity_rows import all_sessions
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import USER_OID, Shown, Wanted, attribute_numbers
-from dsdb.sql.execute.context.replication_slots import existing_slots, retention
+from dsdb.sql.execute.context.replication_slots import abandoned_claim, existing_slots, retention
 from dsdb.sql.execute.objects.publications import PublicationSchema, PublicationTable
 from dsdb.sql.ports.cluster import SenderInfo
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
@@ -100,7 +100,8 @@ async def slot_rows(shown: Shown, _: Wanted) -> list[Fields]:
     slots, _absent = await existing_slots(services.begin())
     if not slots:
         return []
-    kept = await retention(services)
+    kept, txn = await retention(services), services.begin()
+    slots = [(slot, None if pid is None or await abandoned_claim(services, txn, slot.name) else pid) for slot, pid in slots]
     # A sender stores its position only now and then.
     senders = [info.sender for info in await all_sessions(shown)] if any(pid is not None for _, pid in slots) else []
     confirmed = {sender.slot: sender.flushed for sender in senders if sender is not None}
@@ -114,7 +115,7 @@ async def slot_rows(shown: Shown, _: Wanted) -> list[Fields]:
             "temporary": slot.is_temporary,
             "active": pid is not None,
             "active_pid": pid,
-            "restart_lsn": lsn_text(slot.position) if kept.left(slot) else None,
+            "restart_lsn": lsn_text(slot.restart) if kept.left(slot) else None,
             "confirmed_flush_lsn": lsn_text(max(slot.position, confirmed.get(slot.name, 0))),
             "wal_status": kept.status(slot),
             "safe_wal_size": kept.left(slot) or None,
