@@ -164,7 +164,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"There is no script {', '.join(missing)}.  These exist: {', '.join(present)}.", file=sys.stderr)
         return 2
     try:
-        with run_postgres() as target, run_cluster() as cluster:
+        with run_postgres(settings={"wal_level": "logical"}) as target, run_cluster() as cluster:
             reference = conninfo_to_dict(target)
             return compare(names, f"postgresql://{reference['user']}@{reference['host']}:{reference['port']}", cluster)
     except NoPostgresError as error:
