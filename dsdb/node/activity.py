@@ -39,8 +39,9 @@ from dsdb.sql.ports.cluster import (
     process_id,
 )
 from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
+from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import LockStrength, RangeUnavailableError
-from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Party, pid_of, session_party
 
@@ -59,7 +60,10 @@ ROWS_MAX = 10_000
 
 
 class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Selects the kinds of rows to return.  count_of: a user whose sessions to count; writer_of: a commit timestamp and a table id."""
+    """Selects the kinds of rows to return.  count_of: a user whose sessions to count; writer_of: a commit timestamp and a table id.
+
+    open_at: a timestamp and its age in seconds.
+    """
 
     transactions: bool = False
     locks: bool = False
@@ -74,6 +78,7 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     resets_statements: bool = False
     history: bool = False
     counts: CountsRequest | None = None
+    open_at: tuple[Timestamp, float] | None = None
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,6 +100,8 @@ class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
     """Empty only if it was not asked for, or from older nodes."""
     counts: NodeCounts | None = None
     """Older nodes keep none."""
+    open_ids: tuple[int, ...] | None = None
+    """None if the node cannot tell."""
 
 
 class CancelRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -169,6 +176,7 @@ class Activity:
         self.commits = RecentCommits()
         """The last commits of this node's sessions."""
         self.counters = Counters(lambda: clock.wall_ms() * 1000)
+        self.transaction_ids, self._started_at = TransactionIds(node_id), clock.now()
         self._writer_searches = trio.CapacityLimiter(WRITER_SEARCHES_MAX)
         self._node_states = node_states
         self._tasks = tasks
@@ -207,7 +215,11 @@ class Activity:
             count=0 if request.count_of is None else self._sessions().count_of(request.count_of),
             history=self._history() if request.history else (),
             counts=None if request.counts is None else self.counters.report(request.counts),
+            open_ids=None if request.open_at is None else self._open_ids(*request.open_at),
         )
+
+    def _open_ids(self, ts: Timestamp, age_s: float) -> tuple[int, ...] | None:
+        return self.transaction_ids.open_at(ts) if age_s <= self._clock.now() - self._started_at else None
 
     async def serve_cancel(self, request: CancelRequest) -> CancelReply:
         """Cancel the statement of a session of this node, or end the session."""
@@ -251,6 +263,12 @@ class Activity:
         """Return the transactions of all nodes, by node and session, and a sentence for each gap."""
         replies, missing = await self._gather(ActivityRequest(transactions=True))
         return [row for reply in replies.values() for row in reply.transactions], missing
+
+    async def open_ids(self, ts: Timestamp, latest: Timestamp) -> tuple[list[int], list[str]]:
+        """Return the transaction ids that were open at a timestamp, and a sentence for each gap."""
+        replies, missing = await self._gather(ActivityRequest(open_at=(ts, (latest - ts) / from_milliseconds(1000))))
+        missing += [f"node {node_id} does not remember that moment" for node_id, reply in replies.items() if reply.open_ids is None]
+        return [number for reply in replies.values() for number in reply.open_ids or ()], missing
 
     async def sessions(self) -> tuple[list[SessionInfo], list[str]]:
         """Return the sessions of all nodes, by node, and a sentence for each gap."""

@@ -425,6 +425,7 @@ class NodeParts:
             activity=self.activity,
             range_checks=self.range_checks,
             descriptions=self.descriptions,
+            cluster_id=self.identity.cluster_id,
         )
 
     def _wire_sql(self) -> None:
@@ -468,7 +469,7 @@ class NodeParts:
         self.sessions.check_quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum).check
         self.sessions.counters = self.statistics.source.counters = self.activity.counters
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
-        self.sessions.offer_replication(services, self.identity.cluster_id)
+        self.sessions.publisher = services
 
     async def start(self, nursery: trio.Nursery, run_store: Work) -> None:
         """Start the tasks of all parts, from the lowest layer up.  run_store: runs `Store.run`."""

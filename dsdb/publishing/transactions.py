@@ -24,8 +24,9 @@ from dsdb.publishing.relations import Header, Relation
 from dsdb.publishing.sorted_changes import CHANGE_BYTES, PART_RANKS, Change, Kind, SortedChanges
 from dsdb.publishing.update_order import Step, in_safe_order, moves_entries
 from dsdb.sql.catalog.jobs.subscriptions import origin_of
+from dsdb.sql.ports.transaction_ids import id_at
 from dsdb.sql.table.table_rows import Row
-from dsdb.storage.timestamp import COUNTER_BITS
+from dsdb.storage.timestamp import COUNTER_BITS, SPACING
 
 Messages: TypeAlias = list[tuple[int, bytes]]
 """Messages of pgoutput, each with its position."""
@@ -168,7 +169,7 @@ class TransactionEncoder:
     def _announce(self, header: Header) -> None:
         if not self._has_begun:
             self._has_begun = True
-            self._add_next(begin_message(self._ts, self._time_us, _FIRST_ID + self._ts % _IDS))
+            self._add_next(begin_message(self._ts, self._time_us, _transaction_id(self._ts)))
             if self._origin is not None:
                 self._add(self._position, self._origin)
         if self._headers.get(header.oid) != header:
@@ -192,6 +193,11 @@ class TransactionEncoder:
     @property
     def _time_us(self) -> int:
         return self._ts * 1000 >> COUNTER_BITS
+
+
+def _transaction_id(ts: int) -> int:
+    """Return an id that consumers can compare with a snapshot.  The commits of older nodes are too close for that, and keep theirs."""
+    return _FIRST_ID + ts % _IDS if (ts + 1) % SPACING else max(id_at(ts) % 2**32, _FIRST_ID)
 
 
 def _positions_needed(changes: Iterable[Change]) -> Generator[None, None, int]:

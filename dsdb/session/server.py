@@ -29,7 +29,7 @@ from dsdb.session.native.answer import final_error
 from dsdb.session.native.greeting import greet_native
 from dsdb.session.port import StatementPort
 from dsdb.session.postgres.greeting import greet_postgres
-from dsdb.session.session import NEVER, Publisher, Session, SessionStatistics
+from dsdb.session.session import NEVER, Session, SessionStatistics
 from dsdb.session.slow_statements import SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_slots import StatementSlots
@@ -83,8 +83,8 @@ class SessionServer:
         """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
         self.check_quorum: Callable[[bool], Awaitable[bool]] | None = None
         """Takes `Client.requires_quorum`, and tells whether the node knows a session's defaults.  Raises CannotConnectNowError."""
-        self.publisher: Publisher | None = None
-        """None if the node has no replication connections."""
+        self.publisher: Services | None = None
+        """What replication connections need; None if the node has none."""
         self.counters = Counters(lambda: 0)
         """The node replaces them with its own."""
         self.slow_statements = SlowStatements()
@@ -111,10 +111,6 @@ class SessionServer:
         # Set while the sweep sleeps because no statement runs.
         self._sweep_asleep: trio.Event | None = None
         self._session_ended = trio.Event()
-
-    def offer_replication(self, services: Services, cluster_id: str) -> None:
-        """Accept replication connections."""
-        self.publisher = Publisher(services, cluster_id)
 
     def statistics(self) -> SessionStatistics:
         """Return the number of sessions and statements."""

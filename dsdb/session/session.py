@@ -15,7 +15,7 @@ Not here: reading and answering a client's messages (`connection`), and the swee
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 import msgspec
 import trio
@@ -83,13 +83,6 @@ class RunningStatements(Protocol):
         """Record the end of a statement that ran so many times, and took so long."""
 
 
-class Publisher(NamedTuple):
-    """What replication connections need of their node."""
-
-    services: Services
-    cluster_id: str
-
-
 class Admission(Protocol):
     """Opens sessions for clients of all protocols."""
 
@@ -97,7 +90,7 @@ class Admission(Protocol):
     log_ins: LogIns
     node_id: int
     server_version: str
-    publisher: Publisher | None
+    publisher: Services | None
 
     async def open(
         self, *, user: str, database: str, settings: Mapping[str, str], client: Client = ANYBODY, prove: Prove | None = None

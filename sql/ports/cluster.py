@@ -16,6 +16,7 @@ import trio
 
 from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import LockStrength, PortError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -30,6 +31,13 @@ class ClusterView(Protocol):
 
     counters: Counters
     """Those of this node."""
+    transaction_ids: TransactionIds
+    """Those of this node."""
+    system_id: int
+    """Identifies the cluster to PostgreSQL's clients."""
+
+    async def open_ids(self, ts: Timestamp, latest: Timestamp) -> tuple[list[int], list[str]]:
+        """Return the transaction ids that were open at a timestamp, and a sentence for each node that cannot tell.  latest: of now."""
 
     async def counts(self, request: CountsRequest) -> tuple[list[NodeCounts], list[str]]:
         """Return the counts of all nodes, and a sentence for each node whose counts are missing."""

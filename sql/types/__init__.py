@@ -23,6 +23,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     tid,
     times,
     timetz,
+    transaction_ids,
     uuids,
     vectors,
 )

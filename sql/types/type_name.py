@@ -103,6 +103,9 @@ class TypeName(enum.IntEnum):
     REGOPERATOR = 85
     REGCOLLATION = 86
     PG_LSN = 87
+    XID8 = 88
+    PG_SNAPSHOT = 89
+    TXID_SNAPSHOT = 90
 
     @property
     def since(self) -> int:

@@ -1,9 +1,9 @@
 """A consumer that passes on single changes, and continues within a transaction by the rules of Debezium 3.6.
 
-    stores   the position of its last message, and the end of its last whole transaction, which is all that it confirms
-    search   streams from the former until it meets that position, and takes the next other one;
-             or until a Commit lies above the latter, and takes that transaction's Begin
-    resume   streams again, and skips all messages before the position that it took
+stores   the position of its last message, and the end of its last whole transaction, which is all that it confirms
+search   streams from the former until it meets that position, and takes the next other one;
+         or until a Commit lies above the latter, and takes that transaction's Begin
+resume   streams again, and skips all messages before the position that it took
 """
 
 import struct

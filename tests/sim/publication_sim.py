@@ -154,7 +154,7 @@ class PublicationSimulation(Simulation):
             if not resuming.committed:
                 resuming.changes.clear()  # Debezium repeats its first transaction
             with trio.move_on_after(SILENCE_S) as scope, suppress(OSError, trio.BrokenResourceError):
-                resuming.on_message = lambda: setattr(scope, "deadline", trio.current_time() + SILENCE_S)  # noqa: B023
+                resuming.on_message = lambda: setattr(scope, "deadline", trio.current_time() + SILENCE_S)
                 try:
                     await resuming.follow(self.chance.randint(1, 300))
                     self.model.events["stops within a transaction"] += 1

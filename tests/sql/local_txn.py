@@ -36,6 +36,7 @@ from dsdb.sql.ports.cluster import (
 from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
     DeadlineExceededError,
@@ -503,6 +504,7 @@ class LocalCluster:
     def __init__(self, store: LocalStore) -> None:
         self._store = store
         self.counters = Counters(lambda: 0)
+        self.transaction_ids, self.system_id = TransactionIds(1), 7
         self.open_transactions: list[OpenTransactionInfo] = []
         self.held_locks: list[LockInfo] = []
         self.happened: list[EventInfo] = []
@@ -552,6 +554,9 @@ class LocalCluster:
 
     async def transactions(self) -> tuple[list[OpenTransactionInfo], list[str]]:
         return self.open_transactions, self.missing
+
+    async def open_ids(self, ts: Timestamp, latest: Timestamp) -> tuple[list[int], list[str]]:
+        return list(self.transaction_ids.open_at(ts) or ()), self.missing
 
     async def sessions(self) -> tuple[list[SessionInfo], list[str]]:
         session = SessionInfo(

@@ -101,6 +101,8 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "tsquery": st.sampled_from(["", "'a'", "'a' <-> 'ab':*", "'b':C | 'abc'", "!'a'"]),
     "ltree": st.sampled_from(["", "a", "a.b", "a.bc", "a.b.é"]),
     "pg_lsn": st.sampled_from(["0/0", "0/FF", "16/B374D848", "FFFFFFFF/FFFFFFFF"]),
+    "xid8": st.sampled_from(["0", "9", "12", "18446744073709551615"]),
+    **dict.fromkeys(("pg_snapshot", "txid_snapshot"), st.sampled_from(["1:1:", "2:20:2,12"])),
     "regconfig": st.sampled_from(["simple", "english"]),
     "char": st.sampled_from("Abx"),
     "char[]": st.lists(st.sampled_from("Ad"), max_size=2).map(tuple),
@@ -124,6 +126,7 @@ TYPES = {
         ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
         ("vector", "VECTOR"), ("halfvec", "HALFVEC"),
         ("timetz", "TIMETZ"), ("citext", "CITEXT"), ("ltree", "LTREE"), ("pg_lsn", "PG_LSN"),
+        ("xid8", "XID8"), ("pg_snapshot", "PG_SNAPSHOT"), ("txid_snapshot", "TXID_SNAPSHOT"),
     )
 }  # fmt: skip
 """One column type for each type code."""

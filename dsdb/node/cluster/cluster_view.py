@@ -3,6 +3,7 @@
 It also splits ranges and stores the settings of tables' ranges.  `steering` has the other changes to the cluster.
 """
 
+import hashlib
 import logging
 from collections.abc import Callable, Mapping
 
@@ -60,7 +61,10 @@ class NodeClusterView:
         activity: Activity,
         range_checks: RangeChecks,
         descriptions: RangeDescriptions,
+        cluster_id: str,
     ) -> None:
+        self.system_id = int.from_bytes(hashlib.sha256(cluster_id.encode()).digest()[:8]) >> 1
+        self.transaction_ids, self.open_ids = activity.transaction_ids, activity.open_ids
         self._descriptions = descriptions
         self._router = router
         self._gatherer = gatherer

@@ -3,7 +3,6 @@
 Not here: the commands' grammar (`dsdb.protocol.postgres.replication_commands`), and the streaming itself (`wal_sender`).
 """
 
-import hashlib
 from typing import assert_never
 
 import trio
@@ -22,13 +21,14 @@ from dsdb.publishing import CommitStream, VersionsGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.postgres.connection import QUERY, PostgresConnection
 from dsdb.session.postgres.wal_sender import WalSender
-from dsdb.session.session import Publisher, Session
+from dsdb.session.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.errors import ActiveTransactionError, CannotConnectNowError, InvalidParameterError, NoActiveTransactionError
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.exported_snapshots import check_may_import, read_snapshot, snapshot_name
 from dsdb.sql.execute.context.replication_slots import Slots, lost_slot
+from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import PortError
@@ -49,9 +49,9 @@ _SLOT_COLUMNS = tuple([ResultColumn(name, TEXT) for name in ("slot_name", "consi
 class ReplicationConnection(PostgresConnection):
     """A replication connection, after its Startup."""
 
-    def __init__(self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, reader: MessageReader, node: Publisher) -> None:
+    def __init__(self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, reader: MessageReader, node: Services) -> None:
         super().__init__(stream, session, limits, reader=reader)
-        self._services, self._cluster_id = node
+        self._services = node
 
     async def _query(self, message: Query) -> None:
         command = parse_replication_command(message.text)
@@ -73,8 +73,8 @@ class ReplicationConnection(PostgresConnection):
         slots = Slots(self._services, self._state, catalog)
         match command:
             case IdentifySystem():
-                number = int.from_bytes(hashlib.sha256(self._cluster_id.encode()).digest()[:8]) >> 1
-                row = (str(number), 1, lsn_text(await self._services.begin().read_timestamp()), self._state.database)
+                position = lsn_text(await self._services.begin().read_timestamp())
+                row = (str(self._services.cluster.system_id), 1, position, self._state.database)
                 return Result("IDENTIFY_SYSTEM", _SYSTEM_COLUMNS, [row])
             case CreateSlot():
                 return await self._create(command, slots)

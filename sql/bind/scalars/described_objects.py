@@ -22,7 +22,7 @@ from dsdb.sql.functions.domains import RULE, TESTED_VALUE
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.pg_lsn import PG_LSN
-from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, NAME, OID, TEXT, SqlType, array_of, row_of
+from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, NAME, OID, TEXT, TIMESTAMPTZ, SqlType, array_of, row_of
 
 _ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
     "pg_get_object_address": ("ADDRESS_OF", {"classid": OID, "objid": OID, "objsubid": INT}),
@@ -35,8 +35,22 @@ _ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
     ),
 }
 """The function that returns the texts of a row's fields, and their types."""
-_SLOT_ROWS = {"pg_create_logical_replication_slot": ("CREATE_SLOT", "lsn"), "pg_replication_slot_advance": ("ADVANCE_SLOT", "end_lsn")}
-"""The function that has the effect, and the name of the position.  It returns the text of the row, so that it is called once."""
+_SLOT_ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
+    "pg_create_logical_replication_slot": ("CREATE_SLOT", {"slot_name": NAME, "lsn": PG_LSN}),
+    "pg_replication_slot_advance": ("ADVANCE_SLOT", {"slot_name": NAME, "end_lsn": PG_LSN}),
+    "pg_control_system": (
+        "CONTROL_SYSTEM",
+        {"pg_control_version": INT, "catalog_version_no": INT, "system_identifier": BIGINT, "pg_control_last_modified": TIMESTAMPTZ},
+    ),
+    "pg_control_checkpoint": (
+        "CONTROL_CHECKPOINT",
+        {"checkpoint_lsn": PG_LSN, "redo_lsn": PG_LSN, "redo_wal_file": TEXT, "timeline_id": INT, "prev_timeline_id": INT}
+        | {"full_page_writes": BOOL, "next_xid": TEXT, "next_oid": OID, "next_multixact_id": BIGINT, "next_multi_offset": BIGINT}
+        | {"oldest_xid": BIGINT, "oldest_xid_dbid": OID, "oldest_active_xid": BIGINT, "oldest_multi_xid": BIGINT, "oldest_multi_dbid": OID}
+        | {"oldest_commit_ts_xid": BIGINT, "newest_commit_ts_xid": BIGINT, "checkpoint_time": TIMESTAMPTZ},
+    ),
+}
+"""The function that has the effect, and the fields.  It returns the text of the row, so that it is called once."""
 _RENAMED = {
     "_pg_char_max_length": ("TYPE_SIZE", "characters"),
     "_pg_char_octet_length": ("TYPE_SIZE", "octets"),
@@ -74,8 +88,8 @@ def _bind_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.
 
 
 def _bind_slot_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    function, position = _SLOT_ROWS[node.name]
-    row = row_of(["slot_name", position], [NAME, PG_LSN])
+    function, fields = _SLOT_ROWS[node.name]
+    row = row_of(list(fields), fields.values())
     return cast(_call(node, list(map(binder.bind, arguments)), function), row, explicit=True)
 
 

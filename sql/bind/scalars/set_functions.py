@@ -216,6 +216,13 @@ def _listening_channels(name: str, arguments: list[exp.Expr], position: int | No
     return [("", _items(make_call("LISTENING_CHANNELS", [], position)))]
 
 
+def _open_ids(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    try:
+        return [("", _items(make_call(name.upper().replace("_XIP", "_OPEN"), arguments, position)))]
+    except UndefinedFunctionError:
+        raise _no_such_function(name, arguments, position) from None
+
+
 # ---- Arrays ----
 
 
@@ -369,6 +376,7 @@ SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] =
     **dict.fromkeys(_WITHOUT_ROWS, _without_rows),
     "pg_tablespace_databases": _tablespace_databases,
     "pg_listening_channels": _listening_channels,
+    **dict.fromkeys(("pg_snapshot_xip", "txid_snapshot_xip"), _open_ids),
     **dict.fromkeys(_SEARCH_PARTS, _of_search),
     **dict.fromkeys(_HSTORE_PARTS, _of_hstore),
     UNNEST: _unnest,

@@ -70,6 +70,10 @@ class SessionState:
     """For `version()`."""
     random_values: Iterator[float] | None = None
     """The next values of random(); None before setseed()."""
+    transaction_id: int | None = None
+    """Value of txid_current() in the running statement outside a block; None until it asks."""
+    id_snapshot: tuple[int, str] | None = None
+    """The last result of pg_current_snapshot(), after its timestamp."""
 
     _settings_bytes = 0
     """At least the size of the settings, without the values that have holdings of their own."""
@@ -119,8 +123,8 @@ class SessionState:
         """Last value of nextval in this session, by sequence id."""
         self.last_sequence: int | None = None
         """Id of the sequence used last, for lastval."""
-        self.transaction_id: int | None = None
-        """Value of txid_current() in the running statement outside a block; None until it asks."""
+        self.open_ids: list[int] = []
+        """Values of txid_current() of its transactions whose end is not noted yet."""
         self.at_end: dict[str, Callable[[], None]] = {}
         """Frees what others keep for the session, by their name."""
         self.prepared: dict[str, PreparedStatement] = {}

@@ -74,7 +74,9 @@ def base_of(table: TableDescriptor, known: TableStatistics | None) -> tuple[int,
 
 
 def report_committed(session: SessionState, services: Services) -> None:
-    """Hand over the rows that a session's commit has changed, for the statistics of their tables."""
+    """Hand over the rows that a session's commit has changed, for the statistics of their tables, and end its id."""
+    if session.open_ids:
+        services.end_ids(session)
     for table, changed, added in session.added_rows.take():
         if added:
             services.growth.note_growth(table, added)

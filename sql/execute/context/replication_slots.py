@@ -51,6 +51,8 @@ from dsdb.sql.execute.locks.keeper import LEASE_MS, RENEW_S
 from dsdb.sql.execute.locks.lock_rows import Claim, Lock, decode_lease, name_lock, put_queue, read_queue, with_grants
 from dsdb.sql.ports.transactions import Transaction, TransactionRetryError
 from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
+from dsdb.sql.types.sql_type import TIMESTAMPTZ
+from dsdb.sql.types.text_format import format_text
 from dsdb.storage.timestamp import Timestamp, after, from_milliseconds
 
 T = TypeVar("T")
@@ -323,6 +325,16 @@ async def _current_position(execution: Execution) -> str:
     return lsn_text(await execution.services.begin().read_timestamp())
 
 
+async def _checkpoint(execution: Execution) -> str:
+    """Every commit is durable, so the checkpoint is the present.  The other fields describe files and counters that dsdb lacks."""
+    position, now = await _current_position(execution), format_text(execution.services.now(), TIMESTAMPTZ)
+    return _row([position, position, "", "1", "1", "f", *[""] * 11, f'"{now}"'])
+
+
+async def _system(execution: Execution) -> str:
+    return _row(["", "", str(execution.services.cluster.system_id), ""])
+
+
 def _row(fields: Sequence[str]) -> str:
     return f"({','.join(fields)})"
 
@@ -330,6 +342,8 @@ def _row(fields: Sequence[str]) -> str:
 SLOT_FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     "CREATE_SLOT": _create,
     "ADVANCE_SLOT": _advance,
+    "CONTROL_CHECKPOINT": _checkpoint,
+    "CONTROL_SYSTEM": _system,
     "pg_drop_replication_slot": _drop,
     **dict.fromkeys(("pg_current_wal_lsn", "pg_current_wal_flush_lsn", "pg_current_wal_insert_lsn"), _current_position),
 }

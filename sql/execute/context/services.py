@@ -32,7 +32,6 @@ from dsdb.sql.execute.connection.nesting import Nesting
 from dsdb.sql.execute.connection.open_transaction import TransactionJob
 from dsdb.sql.execute.connection.result import Notice, Parameter, Result
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.connection.transaction_ids import TransactionIds
 from dsdb.sql.execute.connection.trigger_queue import StatementQueue
 from dsdb.sql.execute.connection.waiting_batches import WaitingBatches
 from dsdb.sql.execute.context.catalog_cache import CatalogCache
@@ -198,10 +197,9 @@ class Services:
         """The workers for plpython3u, which the owner closes.  They wait for queries, so those for plpyarrow are others."""
         return WorkerPool(self.engine.python.port, self.catalogs.node_id)
 
-    @cached_property
-    def transaction_ids(self) -> TransactionIds:
-        """The values of txid_current()."""
-        return TransactionIds(self.catalogs.node_id, self.latest_issued)
+    def end_ids(self, session: SessionState) -> None:
+        """Note that the transactions of a session that have asked for an id have ended, except its open block."""
+        self.cluster.transaction_ids.end(session.open_ids, session.transaction, self.latest_issued())
 
     def waiting(self, batches: AsyncIterator[pa.RecordBatch], columns: Sequence[ResultColumn]) -> WaitingBatches:
         """Return the batches of a result, which can wait while its transaction runs other statements."""

@@ -12,11 +12,13 @@ from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_va
 from dsdb.sql.execute.context.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.execute.context.advisory_locks import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.context.exported_snapshots import export_snapshot
+from dsdb.sql.execute.context.id_snapshots import current_snapshot
 from dsdb.sql.execute.context.notifications import notify
 from dsdb.sql.execute.context.replication_slots import SLOT_FUNCTIONS
 from dsdb.sql.execute.context.row_versions import row_version
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.context.setting_changes import change_setting
+from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
 from dsdb.storage.datum import Datum
@@ -86,6 +88,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "pg_sleep": _sleep,
     "pg_notify": notify,
     "pg_export_snapshot": export_snapshot,
+    **dict.fromkeys(("pg_current_snapshot", "txid_current_snapshot"), current_snapshot),
     "pg_cancel_backend": partial(cancel_session, is_ended=False),
     "pg_terminate_backend": _terminate,
     "pg_stat_statements_reset": reset_statements,
@@ -99,7 +102,8 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
 }
 """By name.  Each takes the execution and the values of its arguments."""
 REPEATED = frozenset(
-    {"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot", "pg_sequence_last_value", "CURSOR_KEY", "ROW_VERSION"}
+    {"nextval", "setval", "set_config", "pg_notify", "pg_sequence_last_value", "CURSOR_KEY", "ROW_VERSION"}
+    | OF_SNAPSHOTS
     | LARGE_OBJECT_FUNCTIONS
 )
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""

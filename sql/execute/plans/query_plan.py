@@ -31,7 +31,7 @@ from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
 from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.plans.loaded_tables import awaited_tables
-from dsdb.sql.functions.sessions.effects import EXPORT_SNAPSHOT, SLEEP
+from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
 from dsdb.sql.plan.assumptions import LENGTHENING, Assumptions
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
@@ -93,7 +93,7 @@ class QueryPlan:
         self.has_effects = not query.effects.is_repeatable
         self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
-        self.is_reading |= query.effects.has_routines or query.effects.has_domains or EXPORT_SNAPSHOT in calls
+        self.is_reading |= query.effects.has_routines or query.effects.has_domains or not OF_SNAPSHOTS.isdisjoint(calls)
         self._is_of_catalog = bool(tables) and all(map(is_virtual, tables)) and not query.effects.writes
         self._cut_plans: dict[object, tuple[CompiledTree, Assumptions, CutPlan | None]] = {}
         """By `_tree_key` and the isolation, each with the tree whose statistics it shares."""

@@ -159,6 +159,8 @@ class StatementExecutor:
         finally:
             if is_counted and (session.transaction is None or (transaction is not None and transaction is not session.transaction)):
                 count_transaction(session, self._services, is_committed=result is not None and result.tag != "ROLLBACK")
+            if session.open_ids:
+                self._services.end_ids(session)
             locks = session.locks
             if locks.of_transaction and session.transaction is None:
                 locks.keep_first(0)
@@ -340,6 +342,7 @@ class StatementExecutor:
         if session.transaction is not None:
             count_transaction(session, self._services, is_committed=False)
         await self._transactions.end(session)
+        self._services.end_ids(session)
         with trio.CancelScope(shield=True):
             await session.cursors.close_all()
         await drop_temporary(session, self._services)

@@ -10,6 +10,8 @@ from dsdb.sql.functions.registry import Volatility, define
 NEXT_VALUE = "nextval"
 SLEEP = "pg_sleep"
 EXPORT_SNAPSHOT = "pg_export_snapshot"
+OF_SNAPSHOTS = frozenset({EXPORT_SNAPSHOT, "pg_current_snapshot", "txid_current_snapshot"})
+"""Functions that need the timestamp of their statement's reads."""
 CURSOR_KEY = "CURSOR_KEY(text,int8,text,int8)"
 """A column of the key of a cursor's current row, by the cursor's name, the table's id and name, and its place in the key."""
 _SIGNATURES = """
@@ -38,6 +40,8 @@ _SIGNATURES = """
     pg_current_wal_lsn() -> pg_lsn
     pg_current_wal_flush_lsn() -> pg_lsn
     pg_current_wal_insert_lsn() -> pg_lsn
+    CONTROL_CHECKPOINT() -> text since=4
+    CONTROL_SYSTEM() -> text since=4
     pg_stat_statements_reset() -> void
     pg_stat_reset() -> void since=4
     pg_stat_reset_single_table_counters(oid) -> void since=4
@@ -53,4 +57,6 @@ _ADVISORY_LOCKS = [
 
 for _signature in (*map(str.strip, _SIGNATURES.strip().splitlines()), *_ADVISORY_LOCKS):
     define(_signature, has_effect=True, volatility=Volatility.VOLATILE, strict=not _signature.startswith(("set_config", "pg_notify")))
+for _prefix in ("pg", "txid"):
+    define(f"{_prefix}_current_snapshot() -> {_prefix}_snapshot", has_effect=True, volatility=Volatility.STABLE)
 define("CURSOR_KEY(text, int8, text, int8) -> each", has_effect=True, volatility=Volatility.STABLE, strict=False)

@@ -33,6 +33,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
 from dsdb.sql.execute.catalog_views.pg_catalog.tables import fetched_rows
 from dsdb.sql.execute.catalog_views.pg_catalog.trigger_rows import constraint_definition, trigger_definition
+from dsdb.sql.execute.context.id_snapshots import current_id, id_if_assigned
 from dsdb.sql.execute.context.notifications import queue_usage
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
@@ -254,13 +255,8 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "current_query": lambda shown: shown.execution.session.query_text,
     "pg_client_encoding": lambda shown: shown.execution.session.setting("client_encoding"),
     **dict.fromkeys(("pg_postmaster_start_time", "pg_conf_load_time"), lambda shown: shown.execution.services.started_us),
-    **dict.fromkeys(
-        ("txid_current", "pg_current_xact_id"), lambda shown: shown.execution.services.transaction_ids.current(shown.execution.session)
-    ),
-    **dict.fromkeys(
-        ("txid_current_if_assigned", "pg_current_xact_id_if_assigned"),
-        lambda shown: shown.execution.services.transaction_ids.if_assigned(shown.execution.session),
-    ),
+    **dict.fromkeys(("txid_current", "pg_current_xact_id"), lambda shown: current_id(shown.execution)),
+    **dict.fromkeys(("txid_current_if_assigned", "pg_current_xact_id_if_assigned"), lambda shown: id_if_assigned(shown.execution)),
     "pg_has_role": has_role,
     **{f"has_{kind}_privilege": has_privilege(kind) for kind in PRIVILEGES},
     # dsdb has no objects of these kinds.

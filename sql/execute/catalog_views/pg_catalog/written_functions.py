@@ -30,7 +30,8 @@ _SIGNATURES = {
         regexp_matches(text,text,text):*text[] regexp_split_to_table(text,text):*text regexp_split_to_table(text,text,text):*text
         skeys(hstore):*text string_to_table(text,text):*text string_to_table(text,text,text):*text svals(hstore):*text text(bool):text
         timestamp(date,time):timestamp ts_parse(oid,text):*record ts_token_type(oid):*record unnest(anyarray):*anyelement
-        unnest(anymultirange):*anyrange unnest(tsvector):*record""",
+        unnest(anymultirange):*anyrange unnest(tsvector):*record pg_snapshot_xip(pg_snapshot):*xid8
+        txid_snapshot_xip(txid_snapshot):*int8""",
     Volatility.STABLE: """
         _pg_index_position(oid,int2):int4 aclexplode(text[]):*record array_to_json(anyarray):json array_to_json(anyarray,bool):json
         current_database():name current_schema():name current_schemas(bool):name[] current_user():name
@@ -51,6 +52,7 @@ _SIGNATURES = {
     Volatility.VOLATILE: """
         pg_partition_ancestors(regclass):*regclass pg_partition_tree(regclass):*record pg_sleep_for(interval):void
         pg_create_logical_replication_slot(name,name,bool,bool):record pg_replication_slot_advance(name,pg_lsn):record
+        pg_control_checkpoint():record pg_control_system():record
         pg_sleep_until(timestamptz):void set_limit(float4):float4 timeofday():text""",
 }
 """A star marks a function that returns a set, and three dots a variadic one."""
