@@ -100,9 +100,9 @@ $(VENV)/.installed-bench: $(STAMP)
 	$(BIN)/python -m pip install --quiet --editable '.[bench]'
 	touch $@
 
-# make upgrade [RELEASE=b55d6884]: replace the nodes of a released version under load
+# make upgrade: replace the nodes of the last release under load
 upgrade: $(STAMP)
-	$(BIN)/python -m tests.released.rolling_upgrade $(if $(RELEASE),--release $(RELEASE))
+	$(BIN)/python -m tests.released.rolling_upgrade
 
 MINUTES ?= 5
 # make crash [MINUTES=5] [SEED=1] [ISOLATION=serializable|repeatable-read|read-committed|mixed]

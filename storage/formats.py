@@ -32,20 +32,11 @@ CLUSTER = 5
 RPC = 1
 PROTOCOL = 1
 
-# The first version of CLUSTER with a feature of SQL.  Functions, operators and types declare theirs as `since`.
-FORMAT_OF_BYTE_KEYS = 3
-"""Keys of collated texts, arrays and JSONB."""
-FORMAT_OF_COLLATIONS = 3
-"""Collations in types and stored texts."""
-FORMAT_OF_DEFINITIONS = 4
-"""Descriptors keep all that was written: columns of REGCLASS, OID and NAME, TIMESTAMP(6), BRIN, locales."""
-FORMAT_OF_DESCRIPTORS = 3
-"""Nodes read backups that have descriptors."""
-FORMAT_OF_JOB_STATEMENTS = 3
-"""Another node can run the statement of a schema change."""
-FORMAT_OF_SHAPES = 3
-"""Tables store arrays that are not flat."""
-FORMAT_OF_TYPE_IDS = 3
-"""Stored texts have the ids of types in place of their names."""
-FORMAT_OF_TYPE_OWNERS = 3
-"""CREATE TYPE stores an owner."""
+CLUSTER_OF_LAST_RELEASE = 4
+"""Nodes of this version serve beside those of the last release, but only in a cluster of this format.  Older clusters upgrade with all
+nodes stopped (`in_effect`).  Nodes of releases do not say which format they know, so they count as knowing this one."""
+
+
+def in_effect(stored: int) -> int:
+    """Return the format of a cluster whose store or catalogue names a format.  One before that of the last release becomes the newest."""
+    return stored if stored >= CLUSTER_OF_LAST_RELEASE else CLUSTER

@@ -61,9 +61,6 @@ class IncrementalBackup(Backup):
         planned = await self._plan(catalog, txn, until)
         if not last.cluster_id:
             await self._check_same_tables(last, protecting)
-        older = sum(link.saved.definitions is None for link in chain)
-        if self.warning and older:
-            self.warning += f": it reads the earlier ones in {self._folder.name} only if {folder_name(older)} and later are moved away"
         self._folder = self._folder.inner(folder_name(len(chain)))
         planned = _replace(planned, since=last.timestamp)
         await in_thread(self._folder.make)

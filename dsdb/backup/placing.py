@@ -54,7 +54,6 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.objects.type_owners import give_types
 from dsdb.sql.types.enum_labels import EnumLabels
-from dsdb.storage.formats import FORMAT_OF_TYPE_OWNERS
 
 _PartT = TypeVar("_PartT", bound=Part)
 _OVERLOADED = (RoutineDescriptor, OperatorDescriptor)
@@ -126,8 +125,7 @@ class Placing:
             editor.replace_database(self._target, self._database(new_ids.renumbered(database)))
         elif types:
             editor.replace_database(self._target, self._with_types(types))
-            if editor.catalog.format >= FORMAT_OF_TYPE_OWNERS:
-                give_types([labels.type_id for labels in types], self._access.role.role_id, self._target, editor)
+            give_types([labels.type_id for labels in types], self._access.role.role_id, self._target, editor)
         draft = editor.catalog.changed(editor.changes)
         self._check_types(made, draft)
         self._check_existing(wanted, new_ids, draft)

@@ -135,8 +135,8 @@ def _backup_result(backup: Backup, saved: Manifest, folder: BackupFolder, execut
     start = execution.services.runner.node_id, folder.name
     counts = [sum(table.rows for table in each.tables) for each, _ in databases]
     rows: list[Row] = [(*start, each.database, each.time, len(each.tables), count, size) for (each, size), count in zip(databases, counts)]
-    warnings = [backup.warning, *(backup.omissions if isinstance(backup, ClusterBackup) else ())]
-    return Result("BACKUP", columns=_DONE, rows=rows, row_count=sum(counts), notices=tuple([warning(text) for text in warnings if text]))
+    warnings = backup.omissions if isinstance(backup, ClusterBackup) else ()
+    return Result("BACKUP", columns=_DONE, rows=rows, row_count=sum(counts), notices=tuple([warning(text) for text in warnings]))
 
 
 async def _restore(statement: RestoreStatement, chain: Chain, moment: Timestamp, execution: Execution) -> Result:

@@ -64,7 +64,6 @@ from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.storage.formats import FORMAT_OF_DESCRIPTORS
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 
@@ -119,10 +118,6 @@ class Backup:
         """The text of `schema.sql`."""
         self._written: dict[str, TableFile] = {}
         self._noted_at = 0.0
-        self.warning = ""
-        """What the user must know before going back to the previous version; "" once the cluster cannot go back."""
-        if execution.catalog.format < FORMAT_OF_DESCRIPTORS:
-            self.warning = "the cluster can still go back to an older version of dsdb, which cannot read this backup"
 
     async def run(self) -> Manifest:
         """Write the backup, or what an earlier run has left to do.  Raises SqlErrors, PortError."""
@@ -264,7 +259,7 @@ class Backup:
         if self._whole is not None:
             return nullcontext(self._whole.job)
         what = f"BACKUP of {subject} into {self._folder.name}"
-        return running(self._services.steering.begin_import(f"{what} ({self.warning})" if self.warning else what, "backup"))
+        return running(self._services.steering.begin_import(what, "backup"))
 
     def _expected_rows(self, tables: Iterable[TableDescriptor]) -> int:
         """Return the number of rows that the statistics know of; 0 for a part, because the whole backup counts them."""

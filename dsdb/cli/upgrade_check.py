@@ -1,7 +1,7 @@
 """`dsdb node upgrade-check`: says whether a node may stop now, as before each step of a rolling restart.
 
-Every range must be served, up to date and without work under way on every other node.  It works with nodes of all versions, of which the
-first has fewer columns in system tables.
+Every range must be served, up to date and without work under way on every other node.  Nodes of the first release have
+fewer columns in system tables, which then count as being in order.
 """
 
 import sys
@@ -42,9 +42,6 @@ def upgrade_check(url: str) -> None:
             *disk_problems(asking.records("SELECT * FROM system.stores ORDER BY node_id")),
             *job_problems(asking.records("SELECT * FROM system.jobs")),
         ]
-        if not found and has_older_versions(nodes):
-            click.echo("Some nodes run a version that does not count replicas that are behind: comparing all replicas.", err=True)
-            found += replica_problems(ranges, asking)
     for problem in found:
         click.echo(f"- {problem}")
     if found:
@@ -53,22 +50,8 @@ def upgrade_check(url: str) -> None:
     click.echo("Any one node may stop now. Check again before you stop the next one.")
 
 
-def replica_problems(ranges: Iterable[Row], asking: Asking) -> list[str]:
-    """Compare the replicas of ranges, and say what is wrong.  A range that a merge has removed meanwhile is no problem."""
-    found = [(row["range_id"], each[2]) for row in ranges for each in asking.rows(f"SHOW CONSISTENCY FROM RANGE {row['range_id']}")]
-    left = {range_id for (range_id,) in asking.rows("SELECT range_id FROM system.ranges")} if found else set()
-    return [f"range {range_id}: {problem}" for range_id, problem in found if range_id in left]
-
-
-def has_older_versions(nodes: Iterable[Row]) -> bool:
-    """Say whether nodes run versions that do not count replicas that are behind."""
-    versions = {node.get("version") for node in nodes if node["state"] != "decommissioned"}
-    return None in versions or len(versions) > 1
-
-
 def node_problems(nodes: Sequence[Row]) -> Iterator[str]:
     """Say which nodes are down, draining or behind."""
-    is_counted = not has_older_versions(nodes)
     for node in nodes:
         name, state = f"node {node['node_id']}", node["state"]
         if state == "decommissioned":
@@ -79,7 +62,7 @@ def node_problems(nodes: Sequence[Row]) -> Iterator[str]:
             yield f"{name} is draining: restart it if that is due, and then recommission it"
         elif state not in ("active", None):
             yield f"{name} is {state}: wait until it has left, or recommission it"
-        elif node.get("behind") is None and is_counted:
+        elif node.get("behind", 0) is None:
             yield f"it is not known yet whether {name} has all data: wait"
         elif node.get("behind"):
             yield f"{name} still lacks data of {counted(node['behind'], 'replica')}: wait"

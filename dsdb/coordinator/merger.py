@@ -63,15 +63,13 @@ class Merger:
         merges: RangeMerges,
         router: Router,
         transactions: TransactionFactory,
-        is_possible: Callable[[], bool],
         events: EventSink,
     ) -> None:
-        """find_cold: returns the ranges led here that have rested for long enough.  is_possible: whether all nodes know merges."""
+        """find_cold: returns the ranges led here that have rested for long enough."""
         self._find_cold = find_cold
         self._merges = merges
         self._router = router
         self._transactions = transactions
-        self._is_possible = is_possible
         self._events = events
         self._resting: dict[RangeId, tuple[float, float]] = {}
         """Range that could not be merged → end of its rest, and its length."""
@@ -81,8 +79,7 @@ class Merger:
         task_status.started()
         while True:
             await sleep_to_beat(INTERVAL_S)
-            if self._is_possible():
-                await self.merge_cold()
+            await self.merge_cold()
 
     async def merge_cold(self) -> None:
         """Merge the ranges led here that have rested for long enough, one after another."""
@@ -138,8 +135,6 @@ class Merger:
 
     async def unsplit(self, keys: Sequence[bytes]) -> None:
         """Merge the ranges that begin at some keys into their left neighbours now.  Raises RefusedError, PortError, SqlError."""
-        if not self._is_possible():
-            raise RefusedError("ranges cannot be merged until the version of the cluster is raised")
         for key in sorted(set(keys)):
             until, reason = self._router.clock.now() + UNSPLIT_S, "their addresses are not written yet"
             while True:

@@ -61,7 +61,7 @@ class Pusher(msgspec.Struct, frozen=True, array_like=True):
     start_ts: Timestamp
     attempt: AttemptId = AttemptId(b"")
     wounds: bool = False
-    """It may abort a younger transaction instead of waiting for it: it holds locks or intents, and there are older nodes (rule 30)."""
+    """Not used.  The field keeps its place for nodes of the last release."""
 
     @property
     def rank(self) -> Rank:
@@ -201,17 +201,6 @@ class LayChangesReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Empty if the span was empty, and all rows are laid as after a LayBlockRequest."""
 
 
-class UnpackBlocksRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Replace the attempt's block intents that overlap spans by one intent for each row.  The reply is a SpansReply.
-
-    Only nodes of dsdb 0.1 need this, because they cannot read or change the rows of a block intent.
-    """
-
-    range_id: RangeId
-    meta: TxnMeta
-    spans: tuple[Span, ...]
-
-
 class SpansReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The result of a request over spans, which may stop early."""
 
@@ -249,7 +238,7 @@ class PushRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Ask for the outcome of an attempt whose intent blocks a request at `ts` (rule 16); for the range of the anchor.
 
     Without a record, a push waits for a moment; the wait is short if the pusher is older.  A STAGING record is waited for, too.  A PENDING
-    record is aborted if its gateway is silent, or if the pusher is older and wounds; otherwise the pusher waits.  The reply is a
+    record is aborted if its gateway is silent; otherwise the pusher waits.  The reply is a
     RecordReply.
     """
 
@@ -347,7 +336,6 @@ IntentRequest: TypeAlias = (
     | ResolveSpansRequest
     | LayBlockRequest
     | LayChangesRequest
-    | UnpackBlocksRequest
 )
 IntentReply: TypeAlias = (
     PrewriteReply | RecordReply | QueryIntentsReply | ResolveReply | RemoveRecordsReply | SpansReply | LayBlockReply | LayChangesReply

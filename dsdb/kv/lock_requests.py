@@ -76,7 +76,7 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The start of the transaction's first attempt.  The oldest transaction in the queue gets the lock first."""
     wait: LockWait = LockWait.WAIT
     holds_locks: bool = False
-    """The attempt holds other locks, so beside older nodes it wounds younger transactions instead of waiting for them."""
+    """The attempt holds other locks."""
     wait_s: float = 1.0
     """Longest wait for all locks."""
     may_cut: bool = False

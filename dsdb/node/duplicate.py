@@ -18,11 +18,12 @@ import trio
 
 from dsdb.env import Address
 from dsdb.kv.ids import NodeId
-from dsdb.node.cluster.joining import MEET, MeetReply, MeetRequest
+from dsdb.node.cluster.joining import MEET, UPGRADE_STOPPED, MeetReply, MeetRequest
 from dsdb.node.cluster.node_directory import NodeEntry
 from dsdb.node.node_config import StartError
 from dsdb.rpc import Peers, Refused, RpcError
-from dsdb.rpc.server import GIVEN_UP
+from dsdb.rpc.server import GIVEN_UP, TOO_OLD
+from dsdb.storage import formats
 
 ANSWER_S = 1.0
 """Time limit for the answers of other nodes."""
@@ -39,10 +40,10 @@ class DuplicateSearch:
         self._peers = peers
         self._peers_of = peers_of
 
-    async def check_before_start(self, own: NodeEntry, others: list[NodeId], former: Address | None) -> list[MeetReply]:
-        """Return what other nodes know of the cluster.  Raises StartError if this node runs already, or if the cluster has given it up.
+    async def check_before_start(self, own: NodeEntry, others: list[NodeId], former: Address | None, store_format: int) -> list[MeetReply]:
+        """Return what other nodes know of the cluster.  former: the address of this node before its restart.
 
-        former: the address of this node before its restart.
+        Raises StartError if this node runs already, if the cluster has given it up, or if its store is too old for a rolling upgrade.
         """
         replies: list[MeetReply] = []
         refusals: list[str] = []
@@ -63,6 +64,10 @@ class DuplicateSearch:
         for refusal in refusals:
             if GIVEN_UP in refusal:
                 raise StartError(f"{refusal}.")
+            if TOO_OLD in refusal and store_format < formats.CLUSTER_OF_LAST_RELEASE:
+                raise StartError(
+                    f"this store has version {store_format}, and {refusal.partition(',')[0]}.  {UPGRADE_STOPPED}  The store is unchanged."
+                )
         for reply in replies:
             places |= {entry.address for entry in reply.nodes if entry.node_id == own.node_id}
         for address in sorted(places - {own.address}):

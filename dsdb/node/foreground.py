@@ -85,9 +85,6 @@ class Foreground:
             if report != nothing or last != nothing:
                 self._send(report)
             last = report
-            if self._directory.has_version_0_1():
-                # Nodes of version 0.1 do not report, and may have statements.
-                self._pacer.hear(0, ForegroundReport(is_active=True))
             self._pacer.adapt()
 
     def _report(self) -> ForegroundReport:
@@ -113,10 +110,8 @@ class Foreground:
         is_calm, kind = not (report.slow or report.awaited), (report.is_active, report.samples > 0)
         is_known = is_calm and self._beats_left > 0 and kind == self._standing
         self._standing, self._beats_left = kind, self._beats_left - 1 if is_known else STANDING_BEATS * is_calm
-        report, is_outdated = replace(report, stands_for=self._beats_left), self._directory.is_outdated
-        for entry in self._directory.entries():
-            # Nodes of dsdb 0.3 need a report in each beat.
-            is_needed = not is_known or is_outdated(entry.node_id, format=4)
-            if is_needed and entry.node_id != self._node_id and not is_outdated(entry.node_id, format=3):
+        report = replace(report, stands_for=self._beats_left)
+        for entry in () if is_known else self._directory.entries():
+            if entry.node_id != self._node_id:
                 with suppress(RpcError):
                     self._peers.send(entry.node_id, FOREGROUND, report)

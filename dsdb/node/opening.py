@@ -31,7 +31,7 @@ from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.damaged_store import ask_to_rejoin, open_repaired
 from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.store_directory import ENGINE, count_processes, exchange_engine, full_disk_at_start, make_engine, open_engine
-from dsdb.sql.catalog.released.catalog_format import FIRST_FORMAT
+from dsdb.storage import formats
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.log_replay import replay_command
 from dsdb.storage.engine.memory import MemoryEngine
@@ -114,9 +114,10 @@ async def open_store(
 
 
 def _identity_of(reply: JoinReply, clock: Clock) -> StoreIdentity:
-    # The store takes the cluster's format when the node reads the catalogue, so a node that joins during an upgrade can go back.
+    # The store has the cluster's format, not the newest, so that a node that joins during an upgrade can go back.
+    format = reply.format or formats.CLUSTER_OF_LAST_RELEASE
     return StoreIdentity(
-        cluster_id=reply.cluster_id, node_id=reply.node_id, store_id=reply.store_id, format=FIRST_FORMAT, created_ms=clock.wall_ms()
+        cluster_id=reply.cluster_id, node_id=reply.node_id, store_id=reply.store_id, format=format, created_ms=clock.wall_ms()
     )
 
 

@@ -163,6 +163,7 @@ class NodeParts:
         self.lease_changes = 0
         self.rpc = RpcServer(Registry())
         self.rpc.cluster_id, self.rpc.node_id = self.identity.cluster_id, node_id
+        self.rpc.cluster_format = self.peers.cluster_format = self.store.cluster_format.in_effect
         self.rpc.is_given_up = lambda node_id: node_id in self.directory.given_up
         self.peers.on_refusal = self.membership.hear_refusal
         self.dispatcher = ConnectionDispatcher(self.rpc, self.sessions, credentials, self.tasks)
@@ -181,22 +182,13 @@ class NodeParts:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.source = self.oracle
         self.txn_counters = TxnCounters()
-        self.cleaner = TxnCleaner(
-            self.router,
-            self.oracle,
-            self.txn_counters,
-            self.tasks,
-            self.peers,
-            self.directory.has_version_0_1,
-            self.store.cluster_format.can_commit_at_nodes,
-        )
+        self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers)
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)
         self.deadlocks = DeadlockDetector(
             self.store.waits,
             node_id,
             self.peers,
             nodes=lambda: [entry.node_id for entry in self.directory.entries()],
-            has_older_nodes=self.directory.has_version_0_1,
             sessions=lambda: self.activity.session_parties(),
         )
         resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner)
@@ -213,19 +205,10 @@ class NodeParts:
             counters=self.txn_counters,
             limits=self._config.transactions,
             worker=worker,
-            has_older_nodes=self.directory.has_version_0_1,
-            can_change_blocks=self.store.cluster_format.can_change_blocks,
-            can_write_pages=self.store.cluster_format.can_write_pages,
             has_publications=lambda: self.leases.newest is not None and self.leases.newest.has_publications(),
             announce=self._announce,
         )
-        self.sequences = NodeSequences(
-            store=self.store,
-            oracle=self.oracle,
-            peers=self.peers,
-            begin=self.transactions.begin,
-            has_older_nodes=self.directory.has_version_0_1,
-        )
+        self.sequences = NodeSequences(store=self.store, oracle=self.oracle, peers=self.peers, begin=self.transactions.begin)
 
     def _wire_cluster(self, own: NodeEntry, processor: Processor) -> None:
         """Create the coordinator, the writer of the addressing index, membership and background jobs."""
@@ -287,6 +270,7 @@ class NodeParts:
             transactions=self.transactions,
             on_node=lambda _: self.coordinator.wake(),
             duplicates=self.duplicates,
+            cluster_format=self.store.cluster_format.in_effect,
         )
         self.administration = Administration(
             node_id=self.identity.node_id,
@@ -410,9 +394,7 @@ class NodeParts:
         self.descriptions = RangeDescriptions(
             node_id=self.identity.node_id, store=self.store, directory=self.directory, peers=self.peers, is_live=self.is_live
         )
-        self.bounds = RangeBounds(
-            self.store, self.router, self.transactions, self.meta, self.events, self.tasks, self.coordinator.wake, self.leases
-        )
+        self.bounds = RangeBounds(self.store, self.router, self.transactions, self.meta, self.events, self.tasks, self.coordinator.wake)
         self.cluster = NodeClusterView(
             router=self.router,
             gatherer=self.gatherer,
@@ -517,9 +499,12 @@ class NodeParts:
             await self.tasks.start(nursery, "readiness", self.readiness.run)
 
     async def _meet_before_start(self) -> None:
-        """Learn the addresses of all nodes before the store sends messages.  Raises StartError if another process runs as this node."""
+        """Learn the addresses of all nodes before the store sends messages.  Raises StartError if this node must not run."""
         others = [entry.node_id for entry in self.directory.entries() if entry.node_id != self.identity.node_id]
-        replies = await self.duplicates.check_before_start(self._own, others, self._former_address)
+        stored = self.store.cluster_format
+        replies = await self.duplicates.check_before_start(self._own, others, self._former_address, stored.known)
+        # Only now, so that the old version can still open a store that was refused.
+        stored.adopt(stored.in_effect())
         # Store the new address only now.  Otherwise a refused copy would look for the original at its own address on the next try.
         self.directory.merge([self._own])
         for reply in replies:
@@ -572,7 +557,7 @@ class NodeParts:
     def _announce(self, commit: Announcement) -> None:
         self.hear_announcement(commit)
         for entry in self.directory.entries():
-            if entry.node_id != self.identity.node_id and not self.directory.is_outdated(entry.node_id, format=3):
+            if entry.node_id != self.identity.node_id:
                 with suppress(RpcError):
                     self.peers.send(entry.node_id, ANNOUNCE, commit)
 

@@ -13,7 +13,7 @@ from dsdb.flow.failures import SqlFailure, failure
 from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.oracle import OracleClient
-from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, UnknownMethod
+from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.sequences.issuer import NO_LEASE, NotIssuerError, SequenceIssuer, SequenceRequest, SetRequest, TakeRequest
@@ -55,23 +55,16 @@ _ERRORS: dict[Failure, type[PortError]] = {
 class NodeSequences:
     """This node's issuer, and the way to the one that serves; implements `IssuerRoute`."""
 
-    def __init__(
-        self, *, store: Store, oracle: OracleClient, peers: Peers, begin: Callable[[], Transaction], has_older_nodes: Callable[[], bool]
-    ) -> None:
+    def __init__(self, *, store: Store, oracle: OracleClient, peers: Peers, begin: Callable[[], Transaction]) -> None:
         self._store = store
         self._oracle = oracle
         self._peers = peers
-        self._has_older_nodes = has_older_nodes
         self.issuer = SequenceIssuer(begin, lambda: store.lease_term(SYSTEM_RANGE))
         self._woken = trio.Event()
         """Set when reserved values should be given back."""
         self._stopped: trio.Event | None = None
         """Set when all were given back; None until the node stops."""
         store.on_lease_changed(lambda range_id, _: self._woken.set() if range_id == SYSTEM_RANGE else None)
-
-    def has_older_nodes(self) -> bool:
-        """Tell whether nodes of dsdb 0.1 are in the cluster."""
-        return self._has_older_nodes()
 
     async def ask(self, request: SequenceRequest) -> Position:
         """Send a request to the issuer, once; see `IssuerRoute.ask`."""
@@ -91,7 +84,7 @@ class NodeSequences:
         try:
             timeout_s = SET_TIMEOUT_S if isinstance(request, SetRequest) else CALL_TIMEOUT_S
             reply = await self._peers.call(node_id, SEQUENCE, request, timeout_s=timeout_s)
-        except (NotSent, UnknownMethod) as error:
+        except NotSent as error:
             raise NotIssuerError(str(error)) from error
         except (ReplyLost, CallFailed) as error:
             raise AmbiguousCommitError(str(error)) from error

@@ -89,6 +89,6 @@ class NodeStatistics:
     def _announce(self, size: TableSize) -> None:
         """Tell the other nodes of a load.  One that misses the message reads the new statistics a few seconds later."""
         for entry in self._directory.entries():
-            if entry.node_id != self._node_id and not self._directory.is_outdated(entry.node_id, format=4):
+            if entry.node_id != self._node_id:
                 with suppress(RpcError):
                     self._peers.send(entry.node_id, TABLE_LOADED, size)

@@ -78,8 +78,8 @@ CHANGES_CALL: Method[Request, Reply] = Method(
 )
 """The same for a LaterRequest."""
 LaterRequest = ChangesRequest | LayChangesRequest | MergeStepRequest | ReadFrozenRequest | MergeRequest
-"""Requests that nodes of the first release do not know.  They refuse an unknown method, but would close the connection, with all requests
-on it, after an unknown request.  Gateways send a LayChangesRequest only once no node of dsdb 0.1 is left."""
+"""Requests with a method of their own.  An older node refuses an unknown method, but would close the connection, with all requests on it,
+after an unknown request.  So a new type of request belongs here."""
 
 DEADLINE_S = 10.0
 """Time after which a request that found no leaseholder fails."""

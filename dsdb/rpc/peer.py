@@ -28,7 +28,8 @@ from dsdb.rpc.errors import STOPPING, CallFailed, FrameError, NotSent, NotTruste
 from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, RPC_MAGIC, Frame, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Method, ReplyT, RequestT
 from dsdb.rpc.send_queue import SendQueue
-from dsdb.rpc.server import NO_METHOD, UNTYPED_ERROR, ErrorReply, Hello
+from dsdb.rpc.server import NO_METHOD, UNTYPED_ERROR, ErrorReply, Hello, too_old
+from dsdb.storage import formats
 
 log = logging.getLogger("dsdb.rpc")
 REFUSALS = logging.getLogger("dsdb.rpc.refusals")
@@ -97,6 +98,8 @@ class Peers:
         """`run` has ended, because the node ends.  Callers that are shielded from its cancellation must not try again."""
         self.hello = Hello("", NodeId(0))
         """Identifies this node when it connects; set once its identity is known."""
+        self.cluster_format: Callable[[], int] = lambda: 0
+        """Returns the format that a node must know to be called."""
         self.on_refusal: Callable[[str], None] = lambda _: None
         """Called with the reason when another node refuses this one."""
         self.logs_refusals = True
@@ -400,7 +403,7 @@ class _Peer:
     async def _greet(self, stream: NodeStream) -> FrameReader:
         """Send a Hello and wait for the answer.  Raises Refused, FrameError, BrokenResourceError."""
         # Ids that are not positive stand for addresses, such as those of --join, where any node may answer.
-        hello = msgspec.structs.replace(self._peers.hello, wanted=max(self._node_id, NodeId(0)))
+        hello = msgspec.structs.replace(self._peers.hello, wanted=max(self._node_id, NodeId(0)), format=formats.CLUSTER)
         await stream.send_all(RPC_MAGIC + encode_frame(FrameKind.HELLO, 0, 0, _ENCODE(hello)) + encode_frame(FrameKind.PING, 0, 0, b""))
         frames = FrameReader()
         while data := await stream.receive_some():
@@ -409,6 +412,10 @@ class _Peer:
                     reason = _DECODE_ERROR(frame.payload).message
                     raise Refused(reason, reason)
                 if frame.kind == FrameKind.PONG:
+                    needed = self._peers.cluster_format()
+                    if (frame.payload[0] if frame.payload else formats.CLUSTER_OF_LAST_RELEASE) < needed:
+                        reason = too_old(self._node_id, needed)
+                        raise Refused(reason, reason)
                     return frames
         raise trio.BrokenResourceError("it closed the connection")
 

@@ -25,6 +25,7 @@ from dsdb.rpc.errors import Declined, FrameError
 from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, Frame, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Handler, MethodKind, Registry
 from dsdb.rpc.send_queue import SendQueue
+from dsdb.storage import formats
 
 log = logging.getLogger("dsdb.rpc")
 
@@ -43,11 +44,13 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     """First frame of a connection: the node that connects, and the node that it wants.
 
     cluster_id: empty until the node has joined a cluster; wanted: the node expected at this address, 0 for any.
+    format: the newest format of the cluster that the node knows.  A PONG has the same of the other side.
     """
 
     cluster_id: str
     node_id: NodeId
     wanted: NodeId = NodeId(0)
+    format: int = formats.CLUSTER_OF_LAST_RELEASE
 
 
 class ErrorReply(msgspec.Struct, frozen=True, array_like=True):
@@ -63,8 +66,15 @@ _DECODE_ERRORS = (msgspec.DecodeError, RecursionError, ValueError)
 _OF_METHODS = frozenset({REQUEST, ONEWAY})
 NO_METHOD = "this node has no method"
 """How the refusal of an unknown method begins, in all versions."""
+TOO_OLD = "runs an older version of dsdb"
+"""Part of the reason why a node neither accepts nor calls one that does not know the format of the cluster."""
 UNTYPED_ERROR = 1
 """Value of an ERROR frame's method field if the payload is an ErrorReply.  With 0 the payload has the method's error type."""
+
+
+def too_old(node_id: NodeId, cluster_format: int) -> str:
+    """Return the reason to refuse a node that does not know the format of the cluster."""
+    return f"node {node_id} {TOO_OLD}, and the cluster has version {cluster_format}: start that node with the new version"
 
 
 class RpcServer:
@@ -78,6 +88,8 @@ class RpcServer:
         """This node's id, 0 until known.  From then on a Hello that wants another node is refused."""
         self.is_given_up: Callable[[NodeId], bool] = lambda _: False
         """Returns whether a node must not come back, because an operator has declared it lost."""
+        self.cluster_format: Callable[[], int] = lambda: 0
+        """Returns the format that members must know."""
         self.on_misplaced: Callable[[str], None] = lambda _: None
         """Called with a sentence when a node of another cluster expects a member of its own at this address, with this node's id."""
         self._last_refusal = ""
@@ -99,6 +111,8 @@ class RpcServer:
             return f"node {hello.node_id} belongs to cluster {hello.cluster_id}, this node to {own}"
         if hello.cluster_id and self.is_given_up(hello.node_id):
             return f"node {hello.node_id} {GIVEN_UP}: to use its machine again, start it with --join and an empty directory"
+        if hello.cluster_id and hello.format < self.cluster_format():
+            return too_old(hello.node_id, self.cluster_format())
         if hello.wanted and self.node_id and hello.wanted != self.node_id:
             return f"node {self.node_id} is at this address, not node {hello.wanted}"
         return None
@@ -181,7 +195,7 @@ class _Connection:
         if frame.kind == FrameKind.HELLO:
             self._handle_hello(frame)
         elif frame.kind == FrameKind.PING:
-            self._send_queue.send(encode_frame(FrameKind.PONG, 0, 0, b""))
+            self._send_queue.send(encode_frame(FrameKind.PONG, 0, 0, bytes([formats.CLUSTER])))
         elif frame.kind == FrameKind.CANCEL:
             if scope := self._calls.get(frame.call_id):
                 scope.cancel()

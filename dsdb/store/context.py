@@ -84,7 +84,7 @@ class StoreContext:
         """Requests that wait until a log index is applied here."""
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
-        self.merges_ahead = MergesAhead(engine, config, self.pacer, self.disk_health.has_room, self.cluster_format)
+        self.merges_ahead = MergesAhead(engine, config, self.pacer, self.disk_health.has_room)
         self.stopping_peers: set[StoreId] = set()
         """Other stores whose nodes are about to end, by their last frames."""
         self.to_report: set[RangeId] = set()

@@ -13,12 +13,6 @@ from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
 from dsdb.storage.errors import StoreFormatError
 
 _IDENTITY_KEY = b"\x01identity"
-CHANGES_SINCE = 3
-"""The first format whose nodes know rule 48."""
-NODE_COMMITS_SINCE = 4
-"""The first format whose nodes know rules 51 and 52."""
-PAGES_SINCE = 4
-"""The first format whose nodes read blocks with pages and runs."""
 
 
 class StoreIdentity(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,17 +74,9 @@ class ClusterFormat:
             engine.sync()
             self.known = format
 
-    def can_change_blocks(self) -> bool:
-        """Tell whether block intents may lie among other rows, and lose rows (rule 48): no node of dsdb 0.1 can join or return."""
-        return self.known >= CHANGES_SINCE
-
-    def can_commit_at_nodes(self) -> bool:
-        """Tell whether one node may run a commit in several ranges, and commands may carry clean-up (rules 51 and 52)."""
-        return self.known >= NODE_COMMITS_SINCE
-
-    def can_write_pages(self) -> bool:
-        """Tell whether blocks may have pages and runs: no node of dsdb 0.3 can join or return."""
-        return self.known >= PAGES_SINCE
+    def in_effect(self) -> int:
+        """Return the format that other nodes must know.  It is above `known` until a store of an older release is upgraded."""
+        return formats.in_effect(self.known)
 
 
 def check_identity(engine: Engine, identity: StoreIdentity) -> None:

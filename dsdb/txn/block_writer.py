@@ -27,10 +27,9 @@ from dsdb.env.disk import Offload
 from dsdb.env.pacer import Pace
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import DiskTrouble, KvError, RangeKeyMismatch, Unavailable
-from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, LayChangesReply, LayChangesRequest
-from dsdb.ranges import SentCopies
+from dsdb.kv.intent_requests import LayBlockRequest, LayChangesReply, LayChangesRequest
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.transactions import PortError, TransactionRetryError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.columnar.blocks.provisional import RowAction, encode_rows
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.timestamp import Timestamp
@@ -69,12 +68,7 @@ class BlockWriter:
         port_error: Callable[[KvError], PortError | SqlError],
         worker: Offload | None,
         pace: Pace,
-        *,
-        can_change: bool,
-        in_pages: bool,
     ) -> None:
-        self.can_change = can_change
-        self._in_pages = in_pages
         self._layout = layout
         self._begin = begin
         self._port_error = port_error
@@ -87,54 +81,24 @@ class BlockWriter:
         return work() if self._worker is None else await self._pace.run(self._worker, work)
 
     async def begin(self, first_key: bytes, last_key: bytes) -> None:
-        """Announce rows between two keys.  Must precede `write`.  Raises PortError, SqlError."""
+        """Announce rows between two keys.  Must precede `change`.  Raises PortError, SqlError."""
         try:
             self._place = await self._begin(first_key, last_key)
         except KvError as error:
             raise self._port_error(error) from error
 
-    async def write(self, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> list[tuple[int, int]]:
-        """Lay some of these rows, as exclusive blocks.
-
-        Returns runs of rows that were not laid because their spans are not empty.  The caller must insert them.  Raises PortError,
-        SqlError.
-        """
-        place, missed = self._begun(), list[tuple[int, int]]()
-        if await self._prepare(place, keys):
-            return [(0, len(keys))]
-
-        async def send(begin: int, end: int, stored: bytes, chunks: tuple[bytes, ...]) -> None:
-            first, last = keys[begin], keys[end - 1]
-            if await self._send(place, first, last, stored, chunks):
-                place.flushed.note_block(first, last, end - begin, len(stored) + sum(map(len, chunks)), place.sequence)
-            else:
-                missed.append((begin, end))
-
-        await self._lay(place, keys, columns, send)
-        return missed
-
     async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:
         """Lay changes as blocks.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
-        assert self.can_change, "nodes of dsdb 0.1 do not know such blocks"
         place, laid = self._begun(), actions.copy()
         if buffered := await self._prepare(place, keys):
             laid[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING
 
         async def send(begin: int, end: int, stored: bytes, chunks: tuple[bytes, ...]) -> None:
-            first, last, flushed = keys[begin], keys[end - 1], place.flushed
-
-            def make(desc: RangeDescriptor) -> LayChangesRequest:
-                block = _request(place, desc, first, last, stored, chunks)
-                return LayChangesRequest(desc.range_id, block, laid[begin:end].tobytes(), place.mark, place.is_checked)
-
-            reply = await flushed.sender().send(first, make)
-            assert isinstance(reply, LayChangesReply)
-            flushed.highest_ts = max(flushed.highest_ts, reply.ts)
-            if reply.actions:
-                laid[begin:end] = np.frombuffer(reply.actions, np.uint8)
-                flushed.rows_to_merge += end - begin
+            if found := await self._send(place, keys[begin], keys[end - 1], stored, chunks, laid[begin:end].tobytes()):
+                laid[begin:end] = np.frombuffer(found, np.uint8)
+                place.flushed.rows_to_merge += end - begin
             rows = int(np.count_nonzero(laid[begin:end] != RowAction.NOTHING))
-            flushed.note_block(first, last, rows, len(stored) + sum(map(len, chunks)), place.sequence)
+            place.flushed.note_block(rows, len(stored) + sum(map(len, chunks)), place.sequence)
 
         await self._lay(place, keys, columns, send)
         return np.flatnonzero(laid != actions)
@@ -177,7 +141,7 @@ class BlockWriter:
                 rest.append((cut, end))
                 end = cut
             part = [column.slice(begin, end - begin) for column in columns]
-            stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part, in_pages=self._in_pages))
+            stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part))
             try:
                 async with self._pace.step():
                     await send(begin, end, stored, chunks)
@@ -189,21 +153,17 @@ class BlockWriter:
                     raise KvError(Unavailable("ranges were split too often")) from error
                 rest.append((begin, end))
 
-    async def _send(self, place: BlockPlace, first: bytes, last: bytes, stored: bytes, chunks: tuple[bytes, ...]) -> bool:
-        """Lay an exclusive block; return whether its span was empty."""
-        flushed, copies = place.flushed, SentCopies()
-        reply = await flushed.sender().send(first, lambda desc: _request(place, desc, first, last, stored, chunks), copies)
-        assert isinstance(reply, LayBlockReply)
-        if reply.ts is not None:
-            flushed.highest_ts = max(flushed.highest_ts, reply.ts)
-        elif copies.in_doubt:
-            raise TransactionRetryError("it is not known whether some of what the transaction wrote was stored")
-        return reply.ts is not None
+    async def _send(self, place: BlockPlace, first: bytes, last: bytes, stored: bytes, chunks: tuple[bytes, ...], actions: bytes) -> bytes:
+        """Lay one block.  Return what became of its rows, as in `LayChangesReply`."""
+        flushed = place.flushed
 
+        def make(desc: RangeDescriptor) -> LayChangesRequest:
+            if not desc.start_key <= first <= last < desc.end_key:
+                raise KvError(RangeKeyMismatch((desc,)))  # the range was split; it would refuse the request anyway
+            block = LayBlockRequest(desc.range_id, flushed.meta, place.ts, place.sequence, first, last, stored, chunks)
+            return LayChangesRequest(desc.range_id, block, actions, place.mark, place.is_checked)
 
-def _request(
-    place: BlockPlace, desc: RangeDescriptor, first: bytes, last: bytes, stored: bytes, chunks: tuple[bytes, ...]
-) -> LayBlockRequest:
-    if not desc.start_key <= first <= last < desc.end_key:
-        raise KvError(RangeKeyMismatch((desc,)))  # the range was split; it would refuse the request anyway
-    return LayBlockRequest(desc.range_id, place.flushed.meta, place.ts, place.sequence, first, last, stored, chunks)
+        reply = await flushed.sender().send(first, make)
+        assert isinstance(reply, LayChangesReply)
+        flushed.highest_ts = max(flushed.highest_ts, reply.ts)
+        return reply.actions

@@ -37,7 +37,7 @@ class Overlay(msgspec.Struct, frozen=True, array_like=True):
     keys: tuple[bytes, ...] = ()
     values: tuple[bytes | None, ...] = ()
     sequence: int | None = None
-    """Flushed writes above this sequence are hidden from the reader.  Older nodes ignore this."""
+    """Flushed writes above this sequence are hidden from the reader."""
 
     def clipped(self, spans: Sequence[Span]) -> "Overlay":
         """Return the writes that lie in disjoint, ascending spans."""

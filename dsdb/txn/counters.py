@@ -35,7 +35,7 @@ class TxnCounters:
         "flushed_commits": "Commits of transactions that had flushed",
         "flushes_rolled_back": "Rollbacks to savepoints that overwrote flushed writes",
         "blocks": "Columnar blocks that transactions have laid before their commits",
-        "unpackings": "Times that a transaction replaced its own blocks by single rows, to read or change them",
+        "unpackings": "Always 0: transactions read and change their own blocks in place",
         "abandoned": "Large transactions aborted here because their gateways were silent",
     }
     """Descriptions of the metrics, by attribute."""

@@ -32,13 +32,12 @@ from dsdb.kv.intent_requests import (
     SpansReply,
     TxnMeta,
     TxnStatus,
-    UnpackBlocksRequest,
 )
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.ports.transactions import TransactionRetryError
-from dsdb.storage.keys import Span, key_after
+from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import Layer
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
@@ -53,7 +52,7 @@ PREWRITE_KEYS_MAX = 1_024
 PREWRITE_BYTES = 256 * 1024
 """Limits for the keys and the bytes of one prewrite, which make about two commands of its leaseholder."""
 SPANS_AT_ONCE = 256
-"""Spans of one request to roll back or unpack."""
+"""Spans of one request to roll back."""
 MARKS_MAX = 1_000
 """Open savepoints of a transaction that has flushed."""
 BEGINS_MAX = 10
@@ -95,17 +94,13 @@ class FlushedWrites:
         """The same for a request about blocks."""
         self.disk_refusal: KvError | None = None
         """The error of that request, if a disk refused it.  Another attempt would fail too."""
-        self.block_spans: tuple[Span, ...] = ()
-        """Spans with block intents, disjoint and ascending."""
-        self.block_sequence = 0
-        """Highest sequence of a block intent."""
         self.rows_to_merge = 0
         """Rows of the block intents that lie among other rows (rule 48)."""
         self._has_record = False
         self._record_lock = trio.Lock()
         """Held while the record is changed, so that a slower request cannot replace its list of spans by a shorter one."""
         self.read_lock = trio.Lock()
-        """Held while a read undoes or unpacks writes.  Meanwhile they count as lost, so other reads of the statement must wait."""
+        """Held while a read undoes writes.  Meanwhile they count as lost, so other reads of the statement must wait."""
         self._router = router
         self._oracle = oracle
         self._counters = counters
@@ -234,37 +229,11 @@ class FlushedWrites:
                 self.spans = condense([*self.spans, span], RECORD_SPANS_MAX)
                 await self._begin()
 
-    def note_block(self, first_key: bytes, last_key: bytes, rows: int, size_bytes: int, sequence: int) -> None:
+    def note_block(self, rows: int, size_bytes: int, sequence: int) -> None:
         """Record a block that was laid.  Raises ProgramLimitError."""
-        self.block_spans = condense([*self.block_spans, Span(first_key, key_after(last_key))], RECORD_SPANS_MAX)
         self.sequence = max(self.sequence, sequence)
-        self.block_sequence = max(self.block_sequence, sequence)
         self._counters.blocks += 1
         self._count(rows, size_bytes)
-
-    async def unpack(self, spans: Sequence[Span]) -> None:
-        """Replace the block intents that overlap spans by one intent for each row.  Raises KvError, TransactionRetryError."""
-        chosen = [held for held in self.block_spans if any(held.overlaps(span) for span in spans)]
-        if not chosen:
-            return
-        self.check_alive()
-        self.is_broken = True
-        meta, rest = self.meta, list(chosen)
-        while rest:
-            replies = await self.sender().send_by_range(
-                rest,
-                self._router.group_spans_by_range,
-                lambda desc, group: UnpackBlocksRequest(desc.range_id, meta, group),
-                items_max=SPANS_AT_ONCE,
-            )
-            rest = []
-            for _, reply in replies:
-                assert isinstance(reply, SpansReply)
-                rest += reply.rest
-            rest.sort()
-        self.block_spans = tuple([held for held in self.block_spans if held not in chosen])
-        self._counters.unpackings += 1
-        self.is_broken = False
 
     async def roll_back(self, to_sequence: int, sequence: int) -> None:
         """Overwrite the writes above a sequence (rule 29).

@@ -144,7 +144,7 @@ class ParallelCommit:
         if not is_staged or _bound(ts, laid) or self._cleaner.is_full:
             return None
         self._counters.parallel_commits += 1
-        self._cleaner.clean_up_later(CleanupJob(self._meta, self._keys, ts, holds_locks=self._plan.holds_locks))
+        self._cleaner.clean_up_later(CleanupJob(self._meta, self._keys, ts))
         return ts
 
     async def run(self) -> Timestamp:
@@ -278,7 +278,7 @@ class ParallelCommit:
     # ---- After ----
 
     async def _committed(self, ts: Timestamp, *, is_recorded: bool) -> Timestamp:
-        await self._cleaner.clean_up(CleanupJob(self._meta, self._keys, ts, is_recorded, holds_locks=self._plan.holds_locks))
+        await self._cleaner.clean_up(CleanupJob(self._meta, self._keys, ts, is_recorded))
         return ts
 
     async def _abort(self, why: PortError | SqlError, known: TxnStatus | None = None) -> Timestamp:

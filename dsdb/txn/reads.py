@@ -201,7 +201,6 @@ class TxnReads(TxnWrites, eq=False):
     async def begin_read(self, spans: Sequence[Span]) -> Timestamp:
         """Prepare a read of spans by a leaf stage, and return its timestamp.  Raises PortError."""
         await self._undo_flushed()
-        await self._unpack(spans)
         return await self.read_timestamp()
 
     def get(self, keys: Sequence[bytes], mark: Mark | None = None) -> Coroutine[Any, Any, list[bytes | None]]:
@@ -214,7 +213,6 @@ class TxnReads(TxnWrites, eq=False):
     async def _get_with_writes(self, keys: Sequence[bytes], mark: Mark | None) -> list[bytes | None]:
         if self._flushed is not None:
             await self._undo_flushed()
-            await self._unpack_at(keys)
         own = {key: write for key in keys if (write := self._buffer.get(key, mark)) is not None}
         below = iter(await self._get_stored([key for key in keys if key not in own], mark))
         return [own[key].value if key in own else next(below) for key in keys]
@@ -227,7 +225,6 @@ class TxnReads(TxnWrites, eq=False):
         with self.checked():
             if self._flushed is not None:
                 await self._undo_flushed()
-                await self._unpack_at(keys)
             snapshot, own = self._snapshot, self._buffer.by_key
             found = {key: snapshot.values[key] is not None for key in keys if key in snapshot.values}
             asked = [key for key in keys if key not in own and key not in found and key not in snapshot.reads.present]
@@ -249,7 +246,6 @@ class TxnReads(TxnWrites, eq=False):
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
         if self._flushed is not None:
             await self._undo_flushed()
-            await self._unpack_at(keys)
         rest = sorted({key for key in keys if self._buffer.get(key) is None})
         ask = _LockAsked(LockWait(wait.value), timeout_s, strength)
         try:
@@ -301,8 +297,8 @@ class TxnReads(TxnWrites, eq=False):
         for key in keys:
             self._weak.held.pop(key, None)
         is_locked = self._weak.checks.remove_after(keys, savepoint)
-        # A refused request for one key has taken nothing.  Nodes of the first releases would release all locks.
-        if (is_locked or len(keys) > 1) and self._locks is not None and not self._services.has_older_nodes():
+        # A refused request for one key has taken nothing.
+        if (is_locked or len(keys) > 1) and self._locks is not None:
             await self._locks.unlock_keys(keys, savepoint)
 
     async def _refresh_borrowed(self, weak: WeakLevel, keys: Sequence[bytes], savepoint: int) -> None:

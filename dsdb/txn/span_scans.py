@@ -9,7 +9,7 @@ The first request brings the timestamp if it goes to the oracle's node.
 Invariants:
 - A scan sees the writes that were buffered when it began, and no later ones.
 - The span that a scan has covered includes the places without rows (rule 3).
-- A range may answer only the first scans of a request.  Older nodes answer one.
+- A range may answer only the first scans of a request.
 """
 
 from collections.abc import Awaitable, Callable, Sequence

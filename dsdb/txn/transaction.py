@@ -25,7 +25,7 @@ from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
 from dsdb.kv.requests import NODE_COMMIT_BYTES_MAX, NODE_COMMIT_ITEMS_MAX
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
+from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import (
     CommitDisturbedError,
@@ -142,16 +142,10 @@ class KvTransaction(TxnReads, eq=False):
         await self._undo_flushed()
         if not self._buffer.by_key:
             return
-        if self._buffer.marks and self._services.has_older_nodes():
-            # They would ignore the mark of a read, and return the newest writes.
-            raise FeatureNotSupportedError("this statement cannot write so many rows until all nodes run the new version of dsdb")
-        # A prewrite finds rows in blocks for keys that must be absent, so only the other keys need unpacking.
-        await self._unpack_at([write.key for write in self._buffer.writes() if not write.must_be_absent])
         weak = self._weak
         snapshot = self._snapshot if weak is None else weak.statement
         ts = snapshot.ts or await self._take_timestamp(snapshot)
         snapshot.reads.note_written(self._buffer.by_key)
-        may_be_unchecked = self._services.has_older_nodes()
         try:
             if weak is not None:
                 await weak.before_flush(self._sender, self.attempt, ts)
@@ -164,7 +158,7 @@ class KvTransaction(TxnReads, eq=False):
         except KvError as error:
             raise self.port_error(error) from error
         if weak is not None:
-            weak.after_flush(ts, may_be_unchecked=may_be_unchecked)
+            weak.after_flush()
         # From now on, reads must find these writes in the ranges.
         self._forget_values()
         self._buffer.clear()
@@ -181,17 +175,10 @@ class KvTransaction(TxnReads, eq=False):
 
     # ---- Blocks ----
 
-    def block_writer(self, layout: RowLayout) -> BlockWriter | None:
-        """Return a writer that lays many rows at once, as columnar blocks.
-
-        None while a reader is open, as long as nodes of dsdb 0.1 may return: its scans could not pass the blocks there.
-        """
-        can_change = self._services.can_change_blocks()
-        if not can_change and self._buffer.marks:
-            return None
+    def block_writer(self, layout: RowLayout) -> BlockWriter:
+        """Return a writer that lays many rows at once, as columnar blocks."""
         pace = self._services.cleaner.pacer.pace(self.attempt)
-        worker, in_pages = self._services.worker, self._services.can_write_pages()
-        return BlockWriter(layout, self._begin_blocks, self.port_error, worker, pace, can_change=can_change, in_pages=in_pages)
+        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, pace)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:
@@ -402,7 +389,7 @@ class KvTransaction(TxnReads, eq=False):
         except BaseException:
             self._end_commit(False)
             raise
-        if self._locks is not None and commit.has_intents and services.cleaner.can_commit_at_nodes():
+        if self._locks is not None and commit.has_intents:
             self._locks.announce_commit(self._buffer.by_key, ts)
         self._end_commit(True)
         return ts
@@ -411,7 +398,7 @@ class KvTransaction(TxnReads, eq=False):
         """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""
         buffer, services, snapshot = self._buffer, self._services, self._snapshot
         is_small = len(buffer.by_key) <= NODE_COMMIT_ITEMS_MAX and buffer.size_bytes <= NODE_COMMIT_BYTES_MAX and not self._sender.room
-        groups = self._sender.router.cached_groups(sorted(buffer.by_key)) if is_small and services.cleaner.can_commit_at_nodes() else None
+        groups = self._sender.router.cached_groups(sorted(buffer.by_key)) if is_small else None
         if not groups or (first := groups[0][0]).leaseholder is None or any(entry.leaseholder != first.leaseholder for entry, _ in groups):
             return None
         if self._weak is not None:

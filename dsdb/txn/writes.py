@@ -2,12 +2,11 @@
 
 Invariants:
 - Flushed writes that were rolled back are overwritten before the next read, flush or commit (rule 29).
-- As long as nodes of dsdb 0.1 may return, the transaction's own blocks are unpacked before it reads or changes their rows (rule 33).
 
 Not here: all that needs a timestamp: reads, the flush and the commit (`transaction`).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -18,7 +17,6 @@ from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
-from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.buffer import WriteBuffer
 from dsdb.txn.cleanup.after_commit import TxnCleaner
@@ -46,11 +44,6 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     heartbeats: LockHeartbeats
     limits: TxnLimits
     worker: Offload | None
-    has_older_nodes: Callable[[], bool]
-    can_write_pages: Callable[[], bool]
-    """Whether all nodes read blocks with pages."""
-    can_change_blocks: Callable[[], bool]
-    """Whether rule 48 applies.  Not as long as nodes of dsdb 0.1 may return."""
     has_publications: Callable[[], bool]
     notifier: NotificationSender
     new_attempt: Callable[[], AttemptId]
@@ -167,8 +160,8 @@ class TxnWrites(msgspec.Struct, eq=False):
         return self._marks[-1] if self._marks else 0
 
     def unlock_after(self, savepoint: int) -> None:
-        """Release the locks taken after a savepoint that is kept (rule 41).  Older nodes would release all, so they are not asked."""
-        if self._locks is not None and not self._services.has_older_nodes():
+        """Release the locks taken after a savepoint that is kept (rule 41)."""
+        if self._locks is not None:
             self._locks.unlock_after(savepoint)
 
     async def rollback(self) -> None:
@@ -223,23 +216,7 @@ class TxnWrites(msgspec.Struct, eq=False):
                 # The writes before this savepoint are lost, so the transaction must not continue.
                 self._flushed.is_lost = True
             try:
-                if self._flushed.block_sequence > to and not self._services.can_change_blocks():
-                    await self._flushed.unpack(self._flushed.block_spans)
                 await self._flushed.roll_back(to, self._undo_sequence)
             except KvError as error:
                 raise self.port_error(error) from error
             self._undo_to = None
-
-    async def _unpack_at(self, keys: Iterable[bytes]) -> None:
-        if self._flushed is not None and self._flushed.block_spans and not self._services.can_change_blocks():
-            spans = self._flushed.block_spans
-            await self._unpack([point_span(key) for key in keys if any(span.contains(key) for span in spans)])
-
-    async def _unpack(self, spans: Sequence[Span]) -> None:
-        """Replace blocks of this transaction by single rows, if nodes need that to read or change them.  Raises PortError, SqlError."""
-        if self._flushed is not None and self._flushed.block_spans and not self._services.can_change_blocks():
-            try:
-                async with self._flushed.read_lock:
-                    await self._flushed.unpack(spans)
-            except KvError as error:
-                raise self.port_error(error) from error

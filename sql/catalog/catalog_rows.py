@@ -37,7 +37,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.released.catalog_format import FIRST_FORMAT, check_format, needed_format
+from dsdb.sql.catalog.released.catalog_format import check_format, needed_format
 from dsdb.sql.catalog.released.nul_characters import decode_without_nul
 from dsdb.sql.catalog.released.replaced_columns import with_present_columns
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -150,9 +150,9 @@ async def _read_version_and_format(txn: Transaction) -> tuple[int, int]:
 
 def _version_and_format(stored: bytes | None) -> tuple[int, int]:
     found = 0 if stored is None else _decode_version(stored)
-    version, format = (found, FIRST_FORMAT) if isinstance(found, int) else found
+    version, format = (found, 1) if isinstance(found, int) else found
     check_format(format)
-    return version, format
+    return version, formats.in_effect(format)
 
 
 async def load_catalog(txn: Transaction, known: Catalog | None = None) -> Catalog:
@@ -221,9 +221,15 @@ def _decoded(decode: Callable[[bytes], Any], stored: bytes, what: str) -> Any:
 
 
 async def bootstrap(txn: Transaction) -> bool:
-    """Write the first catalogue, which has only the default database, and the first settings.  Return False if there is one already."""
-    if await read_version(txn) > 0:
-        return False
+    """Write the first catalogue, which has only the default database, and the first settings.  Return whether anything was written.
+
+    The catalogue of an older release only gets the format that is in effect.
+    """
+    (stored,) = await txn.get([VERSION_KEY])
+    if stored is not None:
+        if (present := _encode(_version_and_format(stored))) != stored:
+            txn.put(VERSION_KEY, present)
+        return present != stored
     database = DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name=DEFAULT_DATABASE)
     txn.put(VERSION_KEY, _encode((1, formats.CLUSTER)))
     txn.put(NEXT_ID_KEY, _encode(FIRST_FREE_ID))
@@ -252,7 +258,7 @@ def write_changes(
     discarded: Iterable[IndexGarbage],
     *,
     marks: Mapping[tuple[str, int], Fence | TableWatch | None] | None = None,
-    least_format: int = FIRST_FORMAT,
+    least_format: int = 0,
     cuts: Sequence[Cut] = (),
 ) -> NewVersion:
     """Write changes, and the next version, to the transaction that has read the catalogue.  Return that version.
@@ -286,7 +292,7 @@ def write_changes(
         txn.put(garbage_key(garbage), _encode(garbage))
     version = catalog.version + 1
     format = needed_format(changes, max(catalog.format, least_format))
-    txn.put(VERSION_KEY, _encode(version if format == FIRST_FORMAT else (version, format)))
+    txn.put(VERSION_KEY, _encode((version, format)))
     txn.put(CHANGES_KEY, _encode(_latest((*catalog.recent, VersionChange(version, tuple(news))))))
     if cuts:
         txn.put(CUTS_KEY, _encode((version, cuts)))

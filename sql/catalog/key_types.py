@@ -32,12 +32,6 @@ def check_key_type(type_: SqlType) -> None:
         raise _no_key(type_)
 
 
-def has_byte_keys(table: TableDescriptor) -> bool:
-    """Tell whether a key of a table holds other bytes than its datums (`key_forms`), which nodes of dsdb 0.1 cannot make."""
-    types = (type_ for index in (table.primary, *table.indexes) for type_ in _key_types(table, index))
-    return any(type_.is_array or type_.has_key_bytes for type_ in types)
-
-
 def _no_key(type_: SqlType) -> FeatureNotSupportedError:
     return FeatureNotSupportedError(f"a key or an index cannot have a column of type {type_}", hint=type_.definition.key_hint)
 

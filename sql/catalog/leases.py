@@ -66,7 +66,6 @@ NOTICE_BYTES_MAX = 1 << 20
 """Nodes read a larger change themselves."""
 FINISH_S = 3.0
 """How long a cancelled statement goes on publishing a change that has committed.  After that its client gets 40003."""
-FORMAT_OF_PROMISES = 4
 RESERVED_IDS_MAX = 32
 """Ids that a node takes with one commit.  It begins with few, because it drops the rest when another node creates an object."""
 _DRAIN_POLL_S = 0.05
@@ -353,18 +352,16 @@ class CatalogLeases(NodeLease):
             raise
         await self._finish(change, committed, leased)
 
-    async def can_get_promises(self) -> bool:
+    def can_get_promises(self) -> bool:
         """Tell whether all nodes are likely to answer a `Promise`."""
-        if self._misses_answers or self._stored is None:
-            return False
-        return self._stored.format >= FORMAT_OF_PROMISES or not await self._outdated_nodes(FORMAT_OF_PROMISES)
+        return not self._misses_answers and self._stored is not None
 
     async def _promise_for(self, txn: Transaction, fenced: Sequence[TableDescriptor], exclusion: Exclusion | None) -> Promise | None:
         """Return what a commit asks all nodes for; None if it needs nothing, or stores its fences.  Raises NotAtOnceError."""
         owner, table_ids = txn.describe().attempt, {table.table_id for table in fenced}
         if exclusion is None:
             # The commit of a large transaction may take longer than nodes put off their renewals.
-            return Promise(owner, tuple(sorted(table_ids))) if fenced and not txn.has_flushed and await self.can_get_promises() else None
+            return Promise(owner, tuple(sorted(table_ids))) if fenced and not txn.has_flushed and self.can_get_promises() else None
         if txn.has_flushed or self.has_locks(exclusion.modes, exclusion.pid):
             raise NotAtOnceError
         table_ids.update(exclusion.modes)

@@ -44,10 +44,9 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.text.names import NAME_BYTES_MAX, hint_of_like, name_parts, quoted_name
-from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation, order_of
+from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
-from dsdb.storage.formats import FORMAT_OF_COLLATIONS
 
 PUBLIC_SCHEMA = "public"
 """The schema that a new database has.  It has no descriptor of its own."""
@@ -227,9 +226,7 @@ class Names:
         """Return the type of a definition with its clause COLLATE, if it has one.  Raises DatatypeMismatchError, UndefinedObjectError."""
         if parts is not None and not type_.is_collatable:
             raise DatatypeMismatchError(f"collations are not supported by type {type_}")
-        found = type_.item_collation if parts is None else self.collation(parts)
-        # Released versions accept and ignore COLLATE "C", so it must work while their nodes run.
-        return type_.with_collation(None if self.catalog.format < FORMAT_OF_COLLATIONS and order_of(found) is None else found)
+        return type_.with_collation(type_.item_collation if parts is None else self.collation(parts))
 
     def collate_clause(self, type_: SqlType) -> str:
         """Return the clause for a column or domain of a type, with a blank before it; nothing if the type implies the collation."""

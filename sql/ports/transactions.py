@@ -263,7 +263,7 @@ class Transaction(Protocol):
     def reader(self) -> AbstractContextManager["Transaction"]:
         """Open a view whose `get`, scans and stages see the writes so far, and no later ones.  All else acts on the transaction itself.
 
-        While it is open, the writes so far must not be rolled back, and `flush` raises FeatureNotSupportedError beside older nodes.
+        While it is open, the writes so far must not be rolled back.
         """
 
     def changes(
@@ -376,24 +376,13 @@ class Transaction(Protocol):
 class BlockWriter(Protocol):
     """Writes many rows at once, as columnar blocks that no other transaction sees before the commit.  Not while the transaction reads."""
 
-    can_change: bool
-    """Whether `change` may be called.  Not as long as nodes of dsdb 0.1 may return."""
-
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Call a function in a worker thread; at once where there are no threads, as in simulations."""
 
     async def begin(self, first_key: bytes, last_key: bytes) -> None:
-        """Announce rows whose keys lie between two keys, before the calls of `write` or `change` for them.
+        """Announce rows whose keys lie between two keys, before the calls of `change` for them.
 
         Raises TransactionRetryError, RangeUnavailableError.
-        """
-
-    async def write(self, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> list[tuple[int, int]]:
-        """Write rows with new, ascending keys.
-
-        Return the runs (begin, end) of rows that were not written, because other keys exist between theirs.  The caller inserts those rows
-        one by one.  Calls may run concurrently.  Raises TransactionRetryError, RangeUnavailableError, ProgramLimitError.  The transaction
-        must then be rolled back.
         """
 
     async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:

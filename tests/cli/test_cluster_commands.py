@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from dsdb.cli.main import main
 from dsdb.cli.node_commands import address_notes, store_notes
 from dsdb.cli.operator_session import print_rows
-from dsdb.cli.upgrade_check import disk_problems, job_problems, node_problems, range_problems, replica_problems
+from dsdb.cli.upgrade_check import disk_problems, job_problems, node_problems, range_problems
 
 
 @pytest.mark.parametrize("words", [("node", "ls"), ("node", "drain", "1"), ("range", "ls"), ("range", "scatter", "t"), ("debug", "check")])
@@ -58,8 +58,7 @@ def test_upgrade_check_names_what_would_pause() -> None:
         "node 3 still lacks data of 1 replica: wait",
     ]
     unknown = "it is not known yet whether node 1 has all data: wait"
-    assert list(node_problems([node(1, version=2), node(2, version=2, behind=0)])) == [unknown]
-    assert list(node_problems([node(1, version=1), node(2, version=2)])) == []
+    assert list(node_problems([node(1, behind=None), node(2, behind=0)])) == [unknown]
     ranges = [{"range_id": 1, "replicas": "{1,2,3}"}, {"range_id": 2, "replicas": "{1,2,3,4,5}"}, {"range_id": 3, "replicas": "{1,2,4}"}]
     assert list(range_problems(ranges, {1, 2, 3, 4, 5})) == []
     assert list(range_problems(ranges, {1, 2, 3, 5})) == ["1 range (3) would lose the quorum with one more node: wait, or add a node"]
@@ -69,19 +68,6 @@ def test_upgrade_check_names_what_would_pause() -> None:
     assert list(disk_problems(stores)) == ["the disk of node 1 has only 0 MiB left: free at least 512 MiB"]
     jobs = [{"kind": "schema change", "what": "CREATE INDEX", "ended_at": ended} for ended in (None, 5)]
     assert list(job_problems(jobs)) == ["a schema change is not finished: CREATE INDEX"]
-
-
-def test_upgrade_check_leaves_out_a_range_that_was_merged_meanwhile() -> None:
-    class Cluster:
-        def rows(self, statement: str) -> list[tuple[object, ...]]:
-            return {
-                "SHOW CONSISTENCY FROM RANGE 1": [],
-                "SHOW CONSISTENCY FROM RANGE 2": [(2, None, "it could not be checked: there is no range 2")],
-                "SHOW CONSISTENCY FROM RANGE 3": [(3, 1, "its replica did not answer")],
-                "SELECT range_id FROM system.ranges": [(1,), (3,)],
-            }[statement]
-
-    assert replica_problems([{"range_id": number} for number in (1, 2, 3)], Cluster()) == ["range 3: its replica did not answer"]
 
 
 def test_the_list_of_nodes_explains_full_disks_and_waits() -> None:

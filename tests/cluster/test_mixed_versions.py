@@ -1,25 +1,20 @@
-"""Nodes of a release and of this version form one cluster until its schema needs this version."""
+"""Nodes of the last release serve beside those of this version.  Older clusters upgrade with all nodes stopped."""
 
 import subprocess
 import sys
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
 
 import dsdb
-from dsdb.cli.processes import NodeProcess
+from dsdb.cli.processes import LAUNCHER, NodeProcess
+from dsdb.storage import formats
+from tests.migrate.databases import wait_until
+from tests.released.test_released import RELEASES
 
-RELEASE, RELEASE_0_3 = "25b3505", "b55d6884"
 ROOT = Path(__file__).parents[2]
-
-
-@pytest.fixture
-def released(tmp_path: Path) -> tuple[str, ...]:
-    """Unpack the first release.  Return its command."""
-    if sys.version_info >= (3, 14):
-        pytest.skip("nodes of the first release do not start on Python 3.14")
-    return unpacked(RELEASE, tmp_path)
 
 
 def unpacked(commit: str, tmp_path: Path) -> tuple[str, ...]:
@@ -40,74 +35,63 @@ def run(node: NodeProcess, text: str) -> list[tuple[object, ...]]:
 
 
 @pytest.mark.long
-def test_an_older_node_keeps_indexes_away_and_then_indexes_keep_it_away(released: tuple[str, ...], tmp_path: Path) -> None:
-    subprocess.run(["tar", "-xf", str(ROOT / f"tests/released/{RELEASE}/stores/one/store.tar.xz"), "-C", str(tmp_path)], check=True)
-    first = NodeProcess(tmp_path / "one").start()
-    second = NodeProcess(tmp_path / "second", join=[first.address], launcher=released)
-    try:
-        second.start()
-        for text in (
-            "CREATE INDEX i ON hidden (x)",
-            "CREATE TABLE bits (x BIT(3))",
-            "CREATE ROLE ann",
-            "LISTEN news",
-            "NOTIFY news",
-            "CREATE CHANGEFEED f FOR TABLE hidden INTO 'file:///none'",
-        ):
-            with pytest.raises(dsdb.NotSupportedError, match="while nodes run an older version of dsdb") as refused:
-                run(first, text)
-            assert refused.value.sqlstate == "0A000"
-            assert "on node 2" in str(refused.value.detail)
-        run(first, "CREATE TABLE t (id INT PRIMARY KEY, a INT DEFAULT 5)")
-        run(second, "INSERT INTO t (id) VALUES (1)")
-        second.terminate()
+def test_an_older_cluster_refuses_new_nodes_and_upgrades_with_all_nodes_stopped(tmp_path: Path) -> None:
+    old = unpacked(RELEASES[-2], tmp_path)
+    first = NodeProcess(tmp_path / "first", launcher=old).start()
+    with ExitStack() as nodes:
+        nodes.callback(first.kill)
+        second, third = [NodeProcess(tmp_path / name, join=[first.address], launcher=old) for name in ("second", "third")]
+        for node in (second, third):
+            nodes.callback(node.start().kill)
+        run(first, "CREATE TABLE t (id INT PRIMARY KEY)")
+        run(first, "INSERT INTO t VALUES (1)")
+        wait_until(lambda: all(len(row[0]) == 3 for row in run(first, "SELECT replicas FROM system.ranges")), "three replicas")
 
-        upgraded = NodeProcess(second.store).start()
-        run(first, "CREATE INDEX i ON t (a)")
-        run(upgraded, "INSERT INTO t (id) VALUES (2)")
-        assert run(first, "SELECT id FROM t WHERE a = 5 ORDER BY id") == [(1,), (2,)]
-        upgraded.terminate()
+        with pytest.raises(RuntimeError, match=r"too old for this node to join.*Stop all nodes"):
+            NodeProcess(tmp_path / "new", join=[first.address]).start()
+        third.terminate()
+        third.launcher = LAUNCHER
+        with pytest.raises(RuntimeError, match=r"this store has version 3, and node \d runs an older version.*Stop all nodes"):
+            third.start()
+        third.launcher = old
+        run(third.start(), "INSERT INTO t VALUES (2)")
 
-        with pytest.raises(RuntimeError, match="the store has format 2; this version reads up to 1"):
-            second.start()
-    finally:
-        second.kill()
-        first.kill()
+        for node in (first, second, third):
+            node.terminate()
+        first.launcher = second.launcher = LAUNCHER
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(NodeProcess.start, (first, second)))
+        run(second, "INSERT INTO t VALUES (3)")
+        assert run(first, "SHOW CLUSTER SETTING version") == [(str(formats.CLUSTER),)]
 
-
-FEATURES_OF_VERSION_4 = (
-    "SELECT pg_create_logical_replication_slot('s', 'pgoutput')",
-    "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)",
-    "CREATE PUBLICATION p FOR ALL TABLES",
-    "CREATE ROLE reader REPLICATION",
-    "CREATE TABLE parts (id INT PRIMARY KEY) PARTITION BY RANGE (id)",
-    "CREATE TABLE bookings (during INT4RANGE, EXCLUDE USING gist (during WITH &&))",
-    "ALTER TABLE t ADD EXCLUDE USING gist (during WITH &&)",
-    "CREATE DATABASE shop LOCALE 'en_US.UTF-8'",
-    "SELECT lo_from_bytea(0, 'x')",
-    "CREATE AGGREGATE total(INT) (SFUNC = plus, STYPE = INT, INITCOND = 0)",
-    "CREATE OPERATOR ### (FUNCTION = plus, LEFTARG = INT, RIGHTARG = INT)",
-)
+        # A node that was forgotten takes no part, and its store stays fit for the upgrade.
+        with suppress(RuntimeError, dsdb.Error):
+            run(third.start(), "INSERT INTO t VALUES (4)")
+        third.kill()
+        third.launcher = LAUNCHER
+        assert run(third.start(), "SELECT id FROM t ORDER BY id") == [(1,), (2,), (3,)]
 
 
 @pytest.mark.long
-def test_the_features_of_version_4_wait_for_the_last_node_of_version_3(tmp_path: Path) -> None:
-    old = NodeProcess(tmp_path / "old", launcher=unpacked(RELEASE_0_3, tmp_path))
+def test_a_node_of_the_last_release_serves_until_the_version_is_raised(tmp_path: Path) -> None:
+    released = unpacked(RELEASES[-1], tmp_path)
+    old = NodeProcess(tmp_path / "old", launcher=released)
     with ExitStack() as nodes:
         nodes.callback(old.start().kill)
-        run(old, "CREATE TABLE t (id INT PRIMARY KEY, during INT4RANGE)")
-        run(old, "CREATE FUNCTION plus(INT, INT) RETURNS INT LANGUAGE sql IMMUTABLE AS 'SELECT $1 + $2'")
         new = NodeProcess(tmp_path / "new", join=[old.address]).start()
         nodes.callback(new.kill)
-        for text in FEATURES_OF_VERSION_4:
-            with pytest.raises(dsdb.NotSupportedError, match="while nodes run an older version of dsdb") as refused:
-                run(new, text)
-            assert "on node 1" in str(refused.value.detail), text
-        run(old, "INSERT INTO t VALUES (1, '[1,2)')")
+        run(new, "CREATE TABLE t (id INT PRIMARY KEY) PARTITION BY RANGE (id)")
+        run(new, "CREATE TABLE rest PARTITION OF t DEFAULT")
+        run(old, "INSERT INTO t VALUES (1)")
+        with pytest.raises(dsdb.NotSupportedError, match="while nodes run an older version of dsdb") as refused:
+            run(new, f"SET CLUSTER SETTING version = {formats.CLUSTER}")
+        assert "on node 1" in str(refused.value.detail)
         old.terminate()
 
-        upgraded = NodeProcess(old.store).start()
-        nodes.callback(upgraded.kill)
-        for text in FEATURES_OF_VERSION_4:
-            run(upgraded, text)
-        assert run(new, "SELECT total(id ### 1) FROM t") == [(2,)]
+        old.launcher = LAUNCHER
+        run(old.start(), f"SET CLUSTER SETTING version = {formats.CLUSTER}")
+        assert run(old, "SELECT id FROM t") == run(new, "SELECT id FROM t") == [(1,)]
+        old.terminate()
+        old.launcher = released
+        with pytest.raises(RuntimeError, match="a newer version of dsdb has changed the store"):
+            old.start()

@@ -37,8 +37,9 @@ from tests.faults.chaos import Chaos
 from tests.faults.chaos_cluster import LAUNCHER, START_S
 from tests.faults.soak_clients import COLUMNS, Clients, create_tables
 from tests.migrate.databases import LOGICAL, PATIENCE_S, is_copied, run, wait_until
+from tests.released.test_released import RELEASES
 
-RELEASE = "b55d6884"
+RELEASE = RELEASES[-1]
 NODES, SURVIVORS = 6, 3
 OPTIONS = ("--cache", "32")
 """So that the column cache is full before the second half.  Other caches fill slowly, and GROWTH_MAX leaves room for that."""
@@ -84,15 +85,12 @@ class Soak(Chaos):
             work.start(step, self.conninfo, 0.5)
         work.start(work.backups, self.conninfo, 8 * rest_s)
         work.start(work.rounds, lambda: self.conninfo(range(SURVIVORS)), 3 * rest_s)
+        work.start(work.migrations, self.conninfo, 4 * rest_s)
         self.note(f"all nodes run {RELEASE}")
         for at in range(NODES):
             self._suffer(self.began + self.seconds * (at + 2) / 60, rest_s)
             self._upgrade(at)
-            if at == 0:
-                # Migrations at a released node can lose rows.
-                work.start(work.migrations, lambda: self.conninfo([0]), 4 * rest_s)
         wait_until(lambda: run(self.conninfo(), f"SET CLUSTER SETTING version = {formats.CLUSTER}") == [], "the new version")
-        work.is_upgraded = True
         self._subscribe(postgres)
         self.note(f"all nodes are new, the version is {formats.CLUSTER}, and PostgreSQL has subscribed")
         threading.Thread(target=self._sample, daemon=True).start()

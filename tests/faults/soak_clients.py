@@ -87,7 +87,6 @@ class Clients:
         """Kind of transaction → when each one ended, and its milliseconds."""
         self.steps, self.errors, self.faults = Counter[str](), Counter[str](), Counter[str]()
         """Completed steps by name, expected errors by SQLSTATE, and other errors by their text."""
-        self.is_upgraded = False
         self.last_backup: tuple[Path, list[int]] | None = None
         """Its directory, and the transactions that were acknowledged before it began."""
 
@@ -120,8 +119,6 @@ class Clients:
             except Exception as error:  # the root of a thread: the run reports it
                 if isinstance(error, psycopg.OperationalError) and (error.sqlstate or "08").startswith(EXPECTED):
                     self.errors[error.sqlstate or "connection"] += 1
-                elif isinstance(error, psycopg.errors.UniqueViolation) and "dsdb 0.3" in version:
-                    self.errors["23505 at dsdb 0.3"] += 1  # that release does not check for lost row locks first
                 else:
                     self.faults[f"{step.__name__} at {version}: {error!r}"] += 1
 
@@ -155,9 +152,9 @@ class Clients:
             connection.execute(text)
 
     def backups(self, connection: Connection) -> None:
-        """Make a full backup, and delete the one before.  Add an incremental one, unless the cluster is yet to be upgraded."""
+        """Make a full and an incremental backup, and delete those before."""
         directory, former = self._backups / str(next(self._numbers)), self.last_backup
-        for how in ("", "INCREMENTAL") if self.is_upgraded else ("",):
+        for how in ("", "INCREMENTAL"):
             before = self.acknowledged.copy()
             connection.execute(f"BACKUP DATABASE defaultdb INTO '{directory}' {how}")
             self.last_backup = directory, before

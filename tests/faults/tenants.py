@@ -40,13 +40,12 @@ class Tenants:
         self._changes = self._moves = 0
         self._faults: list[str] = []
 
-    def start(self, *, has_index: bool = True) -> None:
+    def start(self) -> None:
         """Create the tables, and begin."""
         with self._connect(timeout_s=ENDS_S) as connection:
             connection.execute("CREATE TABLE tenant_totals (tenant INT, id INT, total INT, PRIMARY KEY (tenant, id))")
             connection.execute("CREATE TABLE tenant_bookings (tenant INT, n INT, amount INT, PRIMARY KEY (tenant, n))")
-            if has_index:
-                connection.execute("CREATE INDEX tenant_amounts ON tenant_bookings (tenant, amount)")
+            connection.execute("CREATE INDEX tenant_amounts ON tenant_bookings (tenant, amount)")
             connection.execute(f"INSERT INTO tenant_totals SELECT t, 0, 0 FROM generate_series(0, {TENANTS - 1}) AS g (t)")
             for table, cut in itertools.product(TABLES, sorted(self._cuts)):
                 connection.execute(f"ALTER TABLE {table} SPLIT AT VALUES ({cut})")

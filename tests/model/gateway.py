@@ -58,7 +58,7 @@ class Gateway(Flushing):
                     return {reply[1]: reply[3]}
             elif reply[0] == "locked":
                 waits += 1
-                if waits > 2:  # wounded, or its holder is taken for dead: losing a lock must be harmless
+                if waits > 2:  # its holder is taken for dead: losing a lock must be harmless
                     yield rg, Range.steal, (reply[1], reply[2])
             elif reply[0] == "newer":
                 ts = yield "oracle"

@@ -12,7 +12,6 @@ moment.  Reads only decide whether a transaction must restart.  The large model 
     second       without faults and shared locks, a deadlock had two victims
     overtaken    without faults, a row changed under its lock
 
-In some histories there are older nodes.  Nobody searches then, and the older of two transactions wounds the younger.
 """
 
 import random
@@ -35,13 +34,11 @@ RULES: dict[str, str] = {
     "search_youngest": "the victim is the youngest of its cycle, whichever node finds it",
     "search_intents": "waits for the intents of running transactions count, like those for locks",
     "search_queues": "waits for a place in a queue count; in a cycle, they pass the queue",
-    "rank_kept": "a restarted transaction keeps its rank",
     "silent": "what a dead gateway holds is taken by anyone",
     "queue_by_rank": "a claim waits behind the older claims that conflict with it",
     "writes_wait": "a write waits for the locks of others, though it needs none itself",
     "writes_lock": "a commit that has met a lock takes the locks for its writes before it tries again",
     "recover_younger": "a STAGING transaction is recovered by older ones only, as long as its gateway lives: others wait",
-    "wound": "beside older nodes, a transaction that holds something takes what it waits for from a younger one",
 }
 """Rules of this model.  They decide whether transactions end, not whether they are correct."""
 
@@ -115,8 +112,7 @@ class Locks:
         self.p_lease = self.rng.choice((0, 0, 0.05))
         self.p_crash = self.rng.choice((0, 0, 0.002))
         self.p_timeout = self.rng.choice((0, 0, 0.2))
-        self.has_older_nodes = self.rng.random() < 0.15
-        self.is_calm = not (self.p_lease or self.p_crash or self.p_timeout or self.has_older_nodes)
+        self.is_calm = not (self.p_lease or self.p_crash or self.p_timeout)
         self.kinds = self.rng.choice(KINDS)
         self.thinks = self.rng.choice(((0, 0, 1, 3), (0, 0, 0, 10)))
         self.seen: Counter[str] = Counter()
@@ -127,16 +123,12 @@ class Locks:
     def is_silent(self, other: Attempt) -> bool:
         return self.clock - other.stepped_at > SILENCE_ROUNDS_MAX and "silent" not in self.off
 
-    def may_wound(self, attempt: Attempt, other: Attempt) -> bool:
-        holds = attempt in self.intents.values() or any(attempt in holders for holders in self.locks.values())
-        return self.is_silent(other) or (self.has_older_nodes and "wound" not in self.off and holds and attempt.rank < other.rank)
-
     def holders(self, attempt: Attempt, key: str, mode: int) -> list[Attempt]:
         return [other for other, held in self.locks[key].items() if other is not attempt and held + mode >= UPDATE]
 
     def ahead(self, attempt: Attempt, key: str, mode: int) -> list[Attempt]:
         """Return the claims that an attempt waits behind."""
-        if self.locks[key] and (attempt.may_pass or self.has_older_nodes or attempt in self.locks[key]):
+        if self.locks[key] and (attempt.may_pass or attempt in self.locks[key]):
             return []
         older = [other for other, asked in self.asking[key].items() if other.rank < attempt.rank and asked + mode >= UPDATE]
         return [] if "queue_by_rank" in self.off else [other for other in older if not self.is_silent(other)]
@@ -144,7 +136,7 @@ class Locks:
     def pass_locks(self, attempt: Attempt, key: str, mode: int) -> bool:
         """Try to remove foreign locks.  Returns whether none conflicts."""
         for other in self.holders(attempt, key, mode):
-            if self.may_wound(attempt, other):
+            if self.is_silent(other):
                 self.seen["took a lock"] += 1
                 del self.locks[key][other]
         return not self.holders(attempt, key, mode)
@@ -154,7 +146,7 @@ class Locks:
         other = self.intents.get(key)
         if other is None or other is attempt:
             return True
-        if other.status == "PENDING" and self.may_wound(attempt, other):
+        if other.status == "PENDING" and self.is_silent(other):
             self.seen["aborted"] += 1
             other.status = "ABORTED"
         if other.status == "STAGING" and (attempt.rank < other.rank or self.is_silent(other) or "recover_younger" in self.off):
@@ -203,7 +195,7 @@ class Locks:
         """Search for deadlocks at the node of a key, one message at a time."""
         while True:
             yield
-            if self.has_older_nodes or "search" in self.off or not self.waits_at(key):
+            if "search" in self.off or not self.waits_at(key):
                 continue
             waits: list[Wait] = []
             for node in self.rng.sample(self.keys, len(self.keys)):
@@ -359,8 +351,6 @@ class Locks:
                     self.end(attempt)
                 if outcome == "blocked" and "writes_lock" not in self.off:
                     steps = [*steps, *[("claim", k) for k in attempt.keys]]
-                if "rank_kept" in self.off:
-                    rank = self.ranks = self.ranks + 1
 
     def run(self) -> str | None:
         """Run all rounds.  Returns the first fault, or None."""

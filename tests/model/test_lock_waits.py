@@ -6,16 +6,14 @@ from tests.model.lock_waits import RULES, faults
 
 FAULTS = {
     "search": ("starved", 0),
-    "search_twice": ("false", 3),
+    "search_twice": ("false", 1),
     "search_youngest": ("second", 2),
-    "search_intents": ("starved", 2),
-    "rank_kept": ("starved", 9),
+    "search_intents": ("starved", 17),
     "silent": ("starved", 5),
-    "queue_by_rank": ("starved", 3),
+    "queue_by_rank": ("starved", 20),
     "writes_wait": ("overtaken", 0),
-    "writes_lock": ("starved", 63),
+    "writes_lock": ("starved", 66),
     "recover_younger": ("starved", 5),
-    "wound": ("starved", 6),
 }
 """Removed rule → the fault, and a seed that shows it."""
 

@@ -17,7 +17,7 @@ import trio
 from pyarrow.fs import LocalFileSystem
 
 import dsdb
-from dsdb.backup import service, writing
+from dsdb.backup import service
 from dsdb.cli.dump import load
 from dsdb.driver.connection import Connection
 from dsdb.driver.files import folders
@@ -25,7 +25,6 @@ from dsdb.driver.files.locations import Location
 from dsdb.env.clock import SystemClock
 from dsdb.jobs import job_loop
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedule, put_schedule
-from dsdb.storage import formats
 
 
 @pytest.fixture(scope="module")
@@ -413,12 +412,3 @@ def test_the_wrong_way_to_use_a_backup_names_the_right_one(connection: Connectio
     with pytest.raises(dsdb.OperationalError) as caught:
         list(load(connection, f"{tmp_path}/b"))
     assert "RESTORE FROM" in str(caught.value.hint)
-
-
-def test_backups_warn_while_the_cluster_can_go_back(connection: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    connection.notices.clear()
-    connection.execute(f"BACKUP TABLE parent INTO '{tmp_path}/b'")
-    assert not connection.notices
-    monkeypatch.setattr(writing, "FORMAT_OF_DESCRIPTORS", formats.CLUSTER + 1)
-    connection.execute(f"BACKUP INTO '{tmp_path}/b' INCREMENTAL")
-    assert "older version of dsdb, which cannot read this backup" in connection.notices[-1]

@@ -163,14 +163,9 @@ def test_blocks_are_for_cache_and_for_clusters_with_released_nodes() -> None:
             return old.sequence_id
 
         key = sequence_value_key(await one.parts.leases.change(store_as_released, committed=lambda: None))
-        with pytest.MonkeyPatch.context() as patch:
-            for host in nodes:
-                patch.setattr(host.parts.sequences, "has_older_nodes", lambda: True)
-            assert await each([one, two, one], INSERT) == [1, 257, 2]
-            released = two.parts.transactions.begin()
-            assert await released.get([key]) == [b"513"]
-            released.put(key, b"769")
-            await released.commit()
+        released = two.parts.transactions.begin()
+        released.put(key, b"769")
+        await released.commit()
         assert await each(nodes, INSERT) == [769, 770, 771]
         assert await run(two, "SELECT cache_size FROM pg_sequences WHERE sequencename = 't_id_seq'") == 1
 

@@ -1,6 +1,6 @@
-"""`make upgrade`: three nodes of a released version are replaced by nodes of this one, under load.
+"""`make upgrade`: three nodes of the last release are replaced by nodes of this one, under load.
 
-    python -m tests.released.rolling_upgrade [--release COMMIT] [--python PATH] [--load SECONDS]
+    python -m tests.released.rolling_upgrade [--python PATH] [--load SECONDS]
 
     released ×3 ─▶ one is new ─▶ leases on it ─▶ leases on a released one ─▶ released again ─▶ one after the other is new ─▶ version raised
 
@@ -51,7 +51,7 @@ SHARED_SCHEMA = (
     "CREATE VIEW {0}.unpaid AS SELECT loud FROM {0}.orders WHERE s = 'open'",
     "ALTER TABLE {0}.orders ALTER n TYPE BIGINT",
 )
-"""Objects that one version creates and the other one uses.  The first release has none of these kinds."""
+"""Objects that one version creates and the other one uses."""
 MIGRATION = (
     "SELECT pg_advisory_xact_lock(7)",
     "LOCK TABLE {0}.orders",
@@ -60,18 +60,8 @@ MIGRATION = (
     "CREATE INDEX ON {0}.orders (note)",
     "NOTIFY migrated",
 )
-"""A transaction with features that came with the third release.  It must not wait for the end of an upgrade from there."""
-NEWEST_DEFINITIONS = (
-    "ALTER TABLE {0}.orders ADD CHECK (word IS NOT JSON)",
-    "ALTER TABLE {0}.orders ADD found INT GENERATED ALWAYS AS (JSON_VALUE(to_json(word), '$.size()' RETURNING int)) STORED",
-    "ALTER TABLE {0}.orders ADD token UUID DEFAULT uuidv7()",
-    "CREATE INDEX ON {0}.orders ((JSON_SERIALIZE(JSON_ARRAY(word))))",
-    "CREATE VIEW {0}.items AS SELECT * FROM JSON_TABLE('[1]', '$[*]' COLUMNS (n int PATH '$'))",
-    "CREATE VIEW {0}.days AS SELECT generate_series(at, at, '1 day', 'CET') FROM {0}.orders",
-    "CREATE VIEW {0}.kept AS SELECT json_agg_strict(DISTINCT word) FROM {0}.orders",
-    "CREATE VIEW {0}.fit AS SELECT jsonb_populate_record_valid(ROW(1), 'null')",
-    "GRANT SELECT ON {0}.orders TO pg_monitor",
-)
+"""A transaction with locks and a notification.  It must not wait for the end of an upgrade."""
+NEWEST_DEFINITIONS = ()
 """No released version can read these, so they must wait for the end of an upgrade."""
 
 
@@ -155,18 +145,15 @@ class Upgrade:
             else:
                 raise AssertionError(f"accepted during the upgrade: {text}")
 
-    def take_steps(self, release: str) -> None:
-        """Replace all nodes of a release."""
+    def take_steps(self) -> None:
+        """Replace all nodes of the release."""
         first, second, third = self.nodes
-        has_schemas = release != RELEASES[0]
         self.restart(first, LAUNCHER)
-        if has_schemas:
-            self.share_schema("by_new", first, second)
-            self.share_schema("by_released", second, first)
-            self.check_refusals("by_new", first)
-        if release not in RELEASES[:2]:
-            self.migrate("by_new", first, second)
-            self.migrate("by_released", second, first)
+        self.share_schema("by_new", first, second)
+        self.share_schema("by_released", second, first)
+        self.check_refusals("by_new", first)
+        self.migrate("by_new", first, second)
+        self.migrate("by_released", second, first)
         self.move_leases(first)
         self.move_leases(second)
         self.restart(first, self.released)
@@ -178,11 +165,11 @@ class Upgrade:
         time.sleep(self.load_s)
         self.run("CREATE INDEX ON entries (at)")
         self.run(f"SET CLUSTER SETTING version = {formats.CLUSTER}")
-        for schema in ("by_new", "by_released") if has_schemas else ():
+        for schema in ("by_new", "by_released"):
             self.run(f"ALTER TYPE {schema}.state RENAME VALUE 'open' TO 'due'")
             self.run(f"INSERT INTO {schema}.orders (word) VALUES ('b')")
             assert self.run(f"SELECT * FROM {schema}.unpaid ORDER BY 1") == [("A",), ("B",)]
-        for text in NEWEST_DEFINITIONS if has_schemas else ():
+        for text in NEWEST_DEFINITIONS:
             self.run(text.format("by_new"))
 
 
@@ -235,26 +222,26 @@ def judge(upgrade: Upgrade, reports: dict[str, Report]) -> bool:
 
 
 @click.command()
-@click.option("--release", default=RELEASES[-1], show_default=True, help="The commit to start from.")
 @click.option("--python", default=None, help="An interpreter with that version; by default this one runs its source.")
 @click.option("--load", default=5.0, show_default=True, help="Seconds of load after each step.")
-def main(release: str, python: str | None, load: float) -> None:
+def main(python: str | None, load: float) -> None:
     """Upgrade a cluster under load, and check what its clients see."""
     directory = Path(tempfile.mkdtemp(prefix="dsdb-upgrade-"))
     interpreter: tuple[str, ...] = (python or "",)
     if python is None:
         (directory / "source").mkdir()
-        packed = subprocess.run(["git", "-C", str(ROOT), "archive", release, "dsdb", "sql", "storage"], stdout=subprocess.PIPE, check=True)
+        folders = ("dsdb", "sql", "storage")
+        packed = subprocess.run(["git", "-C", str(ROOT), "archive", RELEASES[-1], *folders], stdout=subprocess.PIPE, check=True)
         subprocess.run(["tar", "-x", "-C", str(directory / "source")], input=packed.stdout, check=True)
         interpreter = ("env", "-C", str(directory), f"PYTHONPATH={directory / 'source'}", sys.executable)
     upgrade = Upgrade(directory, (*interpreter, "-m", "dsdb.cli"), load)
     try:
         for text in TABLES:
             upgrade.run(text)
-        upgrade.tenants.start(has_index=release != RELEASES[0])
+        upgrade.tenants.start()
         upgrade.note("all nodes are released ones")
         with clients(upgrade.url, {"released": interpreter, "new": (sys.executable,)}) as reports:
-            upgrade.take_steps(release)
+            upgrade.take_steps()
         is_well = judge(upgrade, reports)
     finally:
         upgrade.tenants.stop()

@@ -1,6 +1,5 @@
 """The expressions, views and policies that 86c58855 stored keep their meaning in every session, and follow renames."""
 
-import json
 import subprocess
 from datetime import date
 from pathlib import Path
@@ -9,11 +8,7 @@ from typing import Any
 import pytest
 
 import dsdb
-from dsdb.sql.catalog.released.later_relations import FIRST_CALLABLE, LATER_RELATIONS
-from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.storage import formats
 
 STORE = Path(__file__).parent / "expressions" / "store.tar.xz"
@@ -40,9 +35,8 @@ def test_released_expressions_migrate(tmp_path: Path) -> None:
         assert rows("SELECT label FROM app.typed") == [("a",)]
         assert state_of("DROP TYPE app.lone") == "2BP01"
 
-        # New definitions need no newer format, so nodes of that version can go on beside this one.
         connection.execute("CREATE TABLE new (m app.mood DEFAULT 'calm' CHECK (m > 'sad'), n int DEFAULT current_setting('app.n')::int)")
-        assert rows("SHOW CLUSTER SETTING version") == [("2",)]
+        assert rows("SHOW CLUSTER SETTING version") == [(str(formats.CLUSTER),)]
 
         assert state_of("ALTER TYPE app.mood RENAME VALUE 'calm' TO 'easy'") == "2BP01"
         connection.execute("DROP INDEX app.by_label")
@@ -61,86 +55,6 @@ def test_released_expressions_migrate(tmp_path: Path) -> None:
         assert rows("SHOW CONSISTENCY FROM INDEXES") == []
         connection.execute("SET ROLE ann")
         assert rows("SELECT id FROM b.calm ORDER BY id") == [(1,), (3,), (5,)]
-
-
-def test_an_operator_ends_the_upgrade_without_a_schema_change(tmp_path: Path) -> None:
-    subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
-    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
-        for text in ("SET CLUSTER SETTING version = 2", "SET CLUSTER SETTING version = 3"):
-            assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
-            connection.execute(text)
-        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]
-
-
-def test_expressions_that_86c58855_cannot_read_need_format_3(tmp_path: Path) -> None:
-    subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
-    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
-        connection.execute("""CREATE VIEW old AS SELECT 'unaccent(a::inet)' COLLATE "C" < 'b' AS "host(", now()::timestamptz""")
-        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
-        connection.execute("CREATE TABLE new (s text CHECK (s::inet IS NOT NULL))")
-        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]
-
-
-VALUES = (
-    "unaccent(s)",
-    "to_tsvector(s)",
-    "int4range(a, a)",
-    "s::inet[]",
-    "s::vector(3)",
-    "s::timetz(3)",
-    's COLLATE "de-x-icu"',
-    "s <-> s",
-)
-LATER_DEFINITIONS = (
-    *(f"CREATE VIEW later AS SELECT ({value})::text FROM plain" for value in VALUES),
-    "CREATE INDEX ON plain (hashtext(s))",
-    "CREATE POLICY later ON plain USING (s % s)",
-    "ALTER TABLE plain ALTER a SET DEFAULT gcd(1.0, 2.0)",
-    "ALTER TABLE plain ALTER s TYPE int USING hashtext(s)",
-    "BEGIN; ALTER TABLE plain ADD CHECK (num_nulls(a) = 0); COMMIT",
-)
-LATER_SYNTAX = (
-    "CREATE TABLE later (j jsonb CHECK (jsonb_path_exists(j, '$.a.integer()')))",
-    "CREATE VIEW later AS SELECT * FROM pg_stat_progress_copy",
-    "CREATE VIEW later AS SELECT mode FROM pg_lock_status()",
-    "CREATE VIEW later AS SELECT cpu_percent FROM system.ranges",
-    "CREATE INDEX ON plain (JSON_VALUE(s, '$.a'))",
-    "CREATE VIEW v AS SELECT JSON_ARRAYAGG(a NULL ON NULL) FROM plain",
-    "CREATE VIEW later AS SELECT @ a AS size FROM plain",
-    "CREATE VIEW later AS SELECT count(*) OVER (ORDER BY a RANGE '1'::bigint PRECEDING) FROM plain",
-)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("text", LATER_DEFINITIONS + LATER_SYNTAX)
-def test_later_functions_operators_and_types_raise_the_format(text: str, tmp_path: Path) -> None:
-    subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
-    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
-        connection.execute("CREATE TABLE plain (id serial PRIMARY KEY, a int CHECK (gcd(a, 2) % 2 = 0), s text)")
-        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
-        connection.execute(text)
-        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("4" if text in LATER_SYNTAX else "3",)]
-
-
-def test_later_virtual_tables_and_json_paths_are_known_as_such() -> None:
-    released = json.loads((Path(__file__).parent / "b55d6884" / "surface.json").read_text())["catalogue"]
-    assert {*CATALOG_TABLES, *INFORMATION_TABLES} - {name.partition(".")[2] for name in released} - FIRST_CALLABLE == LATER_RELATIONS
-    assert {parse_path(text).since for text in ("$.a_b.abs().floor().ceiling()", "$.integer", r'$."\n\u00e4\\x"')} == {1}
-    assert {parse_path(text).since for text in ("$.keyvalue().size()", "$[0x1]", "$ ? (@ > 1_000)", r'$."\x41"')} == {4}
-
-
-def test_a_column_of_objects_gets_a_notice_until_the_upgrade_is_finished(tmp_path: Path) -> None:
-    subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
-    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
-        connection.execute("CREATE VIEW old AS SELECT relname, '$.a.size()' AS path, '$ 5' AS price FROM pg_class, pg_get_keywords()")
-        connection.execute("CREATE TABLE new (r regclass)")
-        assert "type regclass is stored as bigint" in connection.notices[-1]
-        connection.execute("ALTER TABLE new ADD t regtype")
-        assert "type regtype is stored as bigint" in connection.notices[-1]
-        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
-        connection.execute("INSERT INTO new VALUES ('new'::regclass); SET CLUSTER SETTING version = 4")
-        connection.execute("ALTER TABLE new ALTER r TYPE regclass")
-        assert connection.execute("SELECT r FROM new").fetchall() == [("new",)]
 
 
 def test_a_new_function_declares_the_version_that_is_not_released_yet() -> None:

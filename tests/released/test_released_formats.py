@@ -15,13 +15,11 @@ import pytest
 import trio
 
 import dsdb
-from dsdb.ranges.router import CHANGES_CALL, LaterRequest
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.released import catalog_format
 from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.types.collation import Collation
-from dsdb.sql.types.sql_type import JSONB, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage import formats
 from tests.released.test_released import RELEASES, name_of
 from tests.sql.conformance import LocalDatabase
@@ -30,17 +28,8 @@ HERE = Path(__file__).parent
 VERSIONS = [HERE / release / "formats.json" for release in RELEASES]
 RENAMED = {"CutOrder": "PartitionOrder", "Scattered": "ScatterResult", "Settled": "PushResult"}
 """Structs that have another name today.  Only those without a tag can be renamed."""
-LATER_REPLIES = {"ChangesReply", "LayChangesReply", "MergeReply", "MergeStepReply", "ReadFrozenReply"}
-"""Replies that only answer requests which released versions do not send."""
-GATED_REQUESTS = {"NodeCommitRequest"}
-"""Requests that gateways send only from version 4 of the cluster on, when no released node is left."""
-LATER_COMMANDS = {
-    "BecomeOnlyMemberCommand",  # only `dsdb debug recover` sends it, and only to nodes that know it
-    "LayChangesCommand",  # gateways ask for these two only when all nodes have version 3 of the cluster
-    "RollBackBlockCommand",
-    "MergeCommand",  # ranges are merged since version 2 of the cluster
-    "MergeStepCommand",
-}
+REMOVED = {"UnpackBlocksRequest"}
+"""Requests that only nodes before the last release send."""
 
 
 @pytest.fixture(scope="module")
@@ -59,6 +48,8 @@ def types_in(text: str) -> list[str]:
 @pytest.mark.parametrize("version", VERSIONS, ids=name_of)
 def test_structs_only_get_optional_fields_at_their_end(version: Path, present: Any) -> None:
     for name, old in json.loads(version.read_text())["structs"].items():
+        if name in REMOVED:
+            continue
         new = present["structs"][RENAMED.get(name, name)]
         assert (new["tag"], new["is_array"]) == (old["tag"], old["is_array"]), name
         known = list(new["fields"].items())
@@ -69,56 +60,37 @@ def test_structs_only_get_optional_fields_at_their_end(version: Path, present: A
         assert all(kind.endswith("?") for _, kind in known[len(old["fields"]) :]), name
 
 
-@pytest.mark.parametrize("version", VERSIONS, ids=name_of)
-def test_older_nodes_get_no_message_of_an_unknown_type(version: Path, present: Any) -> None:
-    later_requests = {kind.__name__ for kind in getattr(LaterRequest, "__args__", (LaterRequest,))} | GATED_REQUESTS
-    released = json.loads(version.read_text())
-    if version == VERSIONS[0]:
-        assert str(CHANGES_CALL.number) not in released["methods"], "nodes refuse an unknown method, and keep the connection"
+def test_nodes_of_the_last_release_get_no_message_of_an_unknown_type(present: Any) -> None:
+    released = json.loads(VERSIONS[-1].read_text())
     for number, (_, *old) in released["methods"].items():
-        for kinds, present_kinds, allowed in zip(old, present["methods"][number][1:], (later_requests, LATER_REPLIES, set())):
-            assert set(types_in(present_kinds or "")) - set(types_in(kinds or "")) <= allowed, number
+        for kinds, present_kinds in zip(old, present["methods"][number][1:]):
+            assert set(types_in(present_kinds or "")) == set(types_in(kinds or "")) - REMOVED, number
     # Commands reach all replicas of a range, so a new one needs a new format of the cluster.
-    commands = {name for name in present["structs"] if "Command " in name} - released["structs"].keys()
-    assert {name.split()[0] for name in commands} <= LATER_COMMANDS
+    assert {name for name in present["structs"] if "Command " in name} <= released["structs"].keys()
+
+
+def test_the_format_of_the_last_release_has_only_what_it_knows() -> None:
+    released = json.loads(VERSIONS[-1].read_text())
+    counts = {name.split()[0]: len(struct["fields"]) for name, struct in released["structs"].items()}
+    counts["Membership"] = 2  # the file has Raft's struct of this name, not that of roles
+    assert {name: counts[name] for name in catalog_format.RELEASED_FIELDS} == catalog_format.RELEASED_FIELDS
+    assert len(VERSIONS) == formats.CLUSTER_OF_LAST_RELEASE == formats.CLUSTER - 1
 
 
 @pytest.mark.parametrize(("format", "version"), list(enumerate(VERSIONS, start=1)), ids=RELEASES)
-def test_each_format_of_the_catalogue_has_only_what_its_release_knows(format: int, version: Path) -> None:
-    released, known = json.loads(version.read_text()), catalog_format.RELEASED_FIELDS[format]
-    counts = {name.split()[0]: len(struct["fields"]) for name, struct in released["structs"].items()}
-    counts["Membership"] = 2  # the file has Raft's struct of this name, not that of roles
-    assert {name: counts[name] for name in known} == known
-    assert released["enums"]["TypeName"] == [kind.value for kind in TypeName if kind.since <= format]
+def test_each_type_has_the_format_of_its_release(format: int, version: Path) -> None:
+    assert json.loads(version.read_text())["enums"]["TypeName"] == [kind.value for kind in TypeName if kind.since <= format]
 
 
-def test_a_change_needs_the_oldest_format_that_has_its_fields(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_change_needs_the_new_format_only_if_it_has_a_new_field(monkeypatch: pytest.MonkeyPatch) -> None:
     def needed(descriptor: object) -> int:
-        return catalog_format.needed_format({("database", 1): (None, descriptor)})
+        return catalog_format.needed_format({("database", 1): (None, descriptor)}, formats.CLUSTER_OF_LAST_RELEASE)
 
     plain = DatabaseDescriptor(database_id=1, name="a")
     with_grant = msgspec.structs.replace(plain, grants=(Grant(5, Right.CONNECT),))
-    assert (needed(plain), needed(with_grant)) == (1, 2)
-    monkeypatch.setitem(catalog_format.RELEASED_FIELDS[2], "Grant", 1)
-    assert needed(with_grant) == 3
-    monkeypatch.setitem(catalog_format.RELEASED_FIELDS[3], "Grant", 1)
-    assert needed(with_grant) == 4
-    monkeypatch.setitem(catalog_format.RELEASED_FIELDS[4], "Grant", 1)
+    assert needed(with_grant) == formats.CLUSTER_OF_LAST_RELEASE
+    monkeypatch.setitem(catalog_format.RELEASED_FIELDS, "Grant", 1)
     assert needed(with_grant) == formats.CLUSTER
-
-
-@pytest.mark.parametrize("type_", [TEXT.with_collation(Collation("de")), array_of(TEXT), JSONB], ids=str)
-def test_keys_that_86c58855_cannot_make_need_format_3(type_: SqlType) -> None:
-    def needed(key: SqlType, other: SqlType) -> int:
-        columns = (ColumnDescriptor(column_id=1, name="a", type=key), ColumnDescriptor(column_id=2, name="b", type=other))
-        primary = IndexDescriptor(index_id=1, name="t_pkey", columns=(IndexColumn(1),), unique=True)
-        table = TableDescriptor(
-            table_id=5, database_id=1, name="t", version=1, columns=columns, primary=primary, next_column_id=3, next_index_id=2
-        )
-        return catalog_format.needed_format({("table", 5): (None, table)})
-
-    assert needed(type_, TEXT) == 3
-    assert needed(TEXT, type_) == (2 if type_.collation is None else 3)
 
 
 def test_this_version_has_a_number_of_its_own() -> None:

@@ -85,9 +85,11 @@ async def test_an_interrupted_commit_is_answered_with_its_outcome(scene):
 async def test_a_commit_whose_reply_is_lost_goes_on_as_the_same_attempt(scene):
     await split(scene)
     for kind in (NodeCommitRequest, StageRequest, PrewriteRequest):
-        scene.parts.cleaner.can_commit_at_nodes = lambda kind=kind: kind is NodeCommitRequest
-        await write_both(scene, kind.__name__)
-        deliver = await scene.hold(scene.message("COMMIT"), kind)
+        with pytest.MonkeyPatch.context() as patch:
+            if kind is not NodeCommitRequest:
+                patch.setattr("dsdb.txn.transaction.NODE_COMMIT_ITEMS_MAX", 0)
+            await write_both(scene, kind.__name__)
+            deliver = await scene.hold(scene.message("COMMIT"), kind)
         deliver(ReplyLost("the connection broke"))
         assert await scene.hear() == "COMMIT"
         assert await scene.ask(BOTH, 1, 100) == [(kind.__name__,)] * 2

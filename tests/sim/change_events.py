@@ -1,12 +1,10 @@
 """Counts events of block intents among other rows (rule 48) in the protocol simulator.
 
 Invariants:
-- No replica applies a command of rule 48 while released nodes may return.
-- A key has at most one intent, unless blocks are being unpacked.
+- A key has at most one intent.
 """
 
 from collections import Counter
-from collections.abc import Callable
 from typing import Any
 
 from dsdb.kv.errors import KvError
@@ -48,13 +46,11 @@ RARE_CHANGES = (
 
 
 class ChangeEvents:
-    """Installs the wrappers for one run.  committed: attempts that are.  may_change: whether the cluster's version allows rule 48."""
+    """Installs the wrappers for one run.  committed: attempts that are."""
 
-    def __init__(self, hooks: Hooks, events: Counter[str], committed: dict[bytes, int], may_change: Callable[[], bool]) -> None:
+    def __init__(self, hooks: Hooks, events: Counter[str], committed: dict[bytes, int]) -> None:
         self._events = events
         self._committed = committed
-        self._may_change = may_change
-        self._has_unpacked = not may_change()
         hooks.wrap(block_changes, "lay", self._lay)
         hooks.wrap(TxnEffects, "_apply_intents", self._apply)
         hooks.wrap(ProvisionalBlocks, "take_back", self._take_back)
@@ -91,14 +87,12 @@ class ChangeEvents:
     def _apply(self, original: Any) -> Any:
         def wrapped(machine: Any, batch: Any, command: Any) -> Any:
             name, replaced = type(command).__name__, getattr(command, "replaced", ())
-            if (name in ("LayChangesCommand", "RollBackBlockCommand") or replaced) and not self._may_change():
-                raise Violation(f"a {name} of rule 48 is applied beside released nodes")
             self._count("block intent rolled back", name == "RollBackBlockCommand")
             if name == "PrewriteCommand" and replaced:
                 self._count("row of a block replaced by a single intent")
                 self._count("row of a block kept for a savepoint", command.older)
             result = original(machine, batch, command)
-            if name in ("LayChangesCommand", "PrewriteCommand") and not self._has_unpacked:
+            if name in ("LayChangesCommand", "PrewriteCommand"):
                 _check_one_intent(machine, getattr(command, "keys", ()))
             return result
 

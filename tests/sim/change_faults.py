@@ -6,8 +6,6 @@
 | torn merge | a host dies between two steps of a merge, or loses its leases, or sends Raft snapshots to a host that was cut off |
 | block echo | copies of blocks, later writes and rollbacks arrive while or after their transaction is resolved |
 | busy | most hosts behave as beside small statements from now on: they resolve one block at a time, and compute merges ahead |
-| released | the cluster stays at version 2, so that gateways unpack their blocks |
-| upgrade | it begins at version 2; then one node after another learns of version 3 |
 
 Limits are so small that a lookup or a merge of a few rows has several steps, and simulated time passes between them.
 """
@@ -20,10 +18,8 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from dsdb.kv.intent_requests import LayChangesRequest, PrewriteRequest, RollBackRequest
-from dsdb.storage import formats
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.errors import WriteStallError
-from dsdb.store.identity import CHANGES_SINCE
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.requests import intent_request_server, request_server
 from dsdb.store.transactions import block_changes, block_merging, conflicts, intents
@@ -31,12 +27,12 @@ from tests.sim.rare_events import Hooks
 from tests.storage.small_pages import SMALL_LIMITS
 
 if TYPE_CHECKING:
-    from tests.sim.protocol_node import Host, SimNode
+    from tests.sim.protocol_node import Host
     from tests.sim.protocol_sim import Simulation
 
 Strike = Callable[["Host"], Awaitable[None]]
 
-RELEASED, UPGRADE, BUSY = "released", "upgrade", "busy"
+BUSY = "busy"
 AIMED_AT_CHANGES = ("stalls", "torn merge", "block echo") * 2
 """Seeds with ingests draw these faults in addition."""
 WAIT_S = 2.0
@@ -75,8 +71,6 @@ class ChangeFaults:
         self._simulation = simulation
         self._chance = random.Random(f"changes {simulation.seed}")
         self._pauses_s = self._chance.choice(PAUSES_S)
-        self.format = CHANGES_SINCE - 1 if {RELEASED, UPGRADE} & set(simulation.mix.faults) else formats.CLUSTER
-        """The version of the cluster."""
         self._resume_at: dict[Any, float] = {}
         """Merge → time of its next step."""
         self._on_step: Callable[[Host], float] | None = None
@@ -105,8 +99,6 @@ class ChangeFaults:
             "torn merge": lambda _: self._tear_merges(crash, storm),
             "block echo": self._echo,
             BUSY: self._make_busy,
-            RELEASED: self._let_work,
-            UPGRADE: self._upgrade,
         }
 
     # ---- Merges ----
@@ -115,7 +107,8 @@ class ChangeFaults:
         for host in self._simulation.hosts:
             if host.node is not None:
                 host.node.store._context.pacer.is_yielding = self._chance.random() < 0.8
-        await self._let_work(struck)
+        self._simulation.clients.burst(0.1)
+        await trio.sleep(0.1)
 
     def _apply_slowly(self, original: Any) -> Any:
         heap = self._simulation.heap
@@ -213,25 +206,6 @@ class ChangeFaults:
             return False
         self._copied.add(identity)
         return self._chance.random() < 0.7
-
-    # ---- Versions of the cluster ----
-
-    def started(self, node: "SimNode") -> None:
-        """Tell a new process the version of the cluster."""
-        node.store.cluster_format.known = self.format
-
-    async def _let_work(self, _: "Host") -> None:
-        self._simulation.clients.burst(0.1)
-        await trio.sleep(0.1)
-
-    async def _upgrade(self, _: "Host") -> None:
-        self._simulation.clients.burst(0.2)
-        await trio.sleep(0.1)
-        self.format = formats.CLUSTER
-        for host in self._simulation.hosts:
-            if host.node is not None:
-                self.started(host.node)
-            await trio.sleep(self._chance.choice((0.0, 0.05, 0.3)))
 
 
 async def _resume(loop: RaftLoop, replica: Any, pause_s: float) -> None:

@@ -1,7 +1,7 @@
 """Planted faults in block intents among other rows (rule 48) that the protocol simulator must find: `make mutants`.
 
 Not here, because seeds need more than minutes for them, or because no client could tell:
-- Reads during a write stall, and late copies beside released nodes: `tests/store/test_blocks_among_rows.py` finds them.
+- Reads during a write stall: `tests/store/test_blocks_among_rows.py` finds them.
 - A resolution that runs out of time and forgets earlier spans: `tests/store/test_block_intents.py` finds it.
 - A block that overtakes a lock: `tests/txn/test_block_changes.py` finds it.
 """
@@ -224,11 +224,6 @@ def folds_run_during_merges(patch: Patch) -> None:
     rewrite(patch, Folding._may_fold, (" and not is_merging", ""))
 
 
-def changes_are_laid_beside_released_nodes(patch: Patch) -> None:
-    """Gateways and leaseholders use rule 48 while released nodes may return."""
-    patch.setattr("dsdb.store.identity.ClusterFormat.can_change_blocks", lambda self: True)
-
-
 BUSY = ("change",) * 5 + ("read", "write", "near")
 
 
@@ -270,5 +265,4 @@ MUTANTS = (
     _mutant(runs_take_keys_that_their_block_has, acts=("repeat",)),
     _mutant(merged_blocks_are_not_read, acts=("repeat", "read")),
     _mutant(folds_run_during_merges, acts=("repeat", "write")),
-    _mutant(changes_are_laid_beside_released_nodes, "released"),
 )

@@ -26,7 +26,6 @@ from tests.sim.rare_events import Hooks
 
 RARE_INGESTS = (
     "txn: blocks",
-    "txn: unpackings",
     "rare: block intent not laid, as there was something",
     "rare: block intent laid above what was read",
     "rare: block intent asked for twice",

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from dsdb.kv.errors import KvError
-from dsdb.kv.intent_requests import PrewriteReply, ResolveReply
 from dsdb.storage.columnar.folding.cut_blocks import BlockCutter
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import point_span, prefix_end
@@ -121,12 +120,12 @@ def blocks_without_an_answer_count_as_laid(patch: pytest.MonkeyPatch) -> None:
     """An ingest continues although it does not know whether a block was laid."""
     send = BlockWriter._send
 
-    async def sent(self: BlockWriter, *args: Any) -> bool:
+    async def sent(self: BlockWriter, *args: Any) -> bytes:
         try:
             return await send(self, *args)
         except KvError as error:
             if type(error.detail).__name__ in ("Unavailable", "AmbiguousResult"):
-                return True
+                return b""
             raise
 
     patch.setattr(BlockWriter, "_send", sent)
@@ -174,16 +173,6 @@ def folded_blocks_go_around_new_ones(patch: pytest.MonkeyPatch) -> None:
 def what_a_replica_has_left_stays_under_blocks(patch: pytest.MonkeyPatch) -> None:
     """A replica puts a new block over old rows that it, unlike the leaseholder, has not collected yet."""
     patch.setattr(BlockCutter, "make_room", lambda self, blocks, batch, first_key, last_key: False)
-
-
-def unpacked_rows_are_lost(patch: pytest.MonkeyPatch) -> None:
-    """Unpacking a block intent into row intents loses the rows."""
-    patch.setattr(block_intents, "unpack", lambda replica, block, keys, values: PrewriteReply(block.ts))
-
-
-def unpacked_blocks_stay(patch: pytest.MonkeyPatch) -> None:
-    """Unpacking a block intent into row intents leaves the block intent."""
-    patch.setattr(block_intents, "drop", lambda replica, block: ResolveReply())
 
 
 # ---- Splits, Raft snapshots ----
@@ -256,8 +245,6 @@ MUTANTS = (
     _mutant(chunks_of_aborted_blocks_stay, "crash"),
     _mutant(folded_blocks_go_around_new_ones, "crash", "transfer"),
     _mutant(what_a_replica_has_left_stays_under_blocks, "delays", seconds=120.0, acts=("reuse",)),
-    _mutant(unpacked_rows_are_lost, "released", "crash"),
-    _mutant(unpacked_blocks_stay, "released", "crash"),
     _mutant(splits_forget_block_intents, "splits", "gateway"),
     _mutant(splits_part_block_intents, "delays", "gateway"),
     _mutant(snapshots_lack_block_intents, "snapshots", "members", seconds=40.0),

@@ -242,8 +242,7 @@ class Statements:
         await self._read(self._txn, keys)
         with self._txn.reader() as reader:
             async with trio.open_nursery() as nursery:
-                if self._txn._services.can_change_blocks():
-                    nursery.start_soon(read, reader, self._chance.choice((0.002, 0.01, 0.05)))
+                nursery.start_soon(read, reader, self._chance.choice((0.002, 0.01, 0.05)))
                 try:
                     await self.lay(self.changes(keys, {}))
                     await self._txn.flush()
@@ -311,7 +310,7 @@ class Statements:
         """Write changes as blocks, and the rows that these leave out singly."""
         chance, keys, writer = self._chance, sorted(changes), self._txn.block_writer(LAYOUT)
         left_out = keys
-        if writer is not None and writer.can_change:
+        if writer is not None:
             await writer.begin(keys[0], keys[-1])
             bounds = {place for place in range(1, len(keys)) if keys[place][:-3] != keys[place - 1][:-3] or chance.random() < 0.1}
             left_out = []

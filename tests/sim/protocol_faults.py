@@ -37,7 +37,7 @@ from dsdb.kv.requests import NodeCommitRequest, SplitRequest, TransferLeaseReque
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import SYSTEM_END
-from tests.sim.change_faults import AIMED_AT_CHANGES, BUSY, RELEASED, UPGRADE
+from tests.sim.change_faults import AIMED_AT_CHANGES, BUSY
 from tests.sim.level_clients import LEVEL_KINDS
 from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, Aims
@@ -69,8 +69,6 @@ LEVEL_SEEDS = (3, 5)
 """Of every eight seeds, these also have clients at weaker isolation levels."""
 LOCKER_SEED = 2
 """Of every eight seeds, this one also has clients that wait for each other's locks."""
-VERSION_SEEDS = {4: (RELEASED,), 7: (UPGRADE,) * 4}
-"""Of every eight seeds with ingests, these begin at the version of the released nodes."""
 BUSY_SEEDS = (0, 3)
 """Of every eight seeds with ingests, these pace their background work."""
 GATHER_SEEDS = (5, 6)
@@ -152,7 +150,7 @@ def draw(
     own_aimed = AIMED_AT_PARALLEL_COMMITS if staged_keys is None and flush_keys is None else AIMED_AT_FLUSHES
     own_faults += ("gather",) * 6 * (seed % 8 in GATHER_SEEDS)
     own_elastic = tuple(chance.sample(ELASTIC, chance.randint(1, len(ELASTIC)))) * 3 if elastic else ()
-    own_blocks = (*AIMED_AT_BLOCKS, *AIMED_AT_CHANGES, *VERSION_SEEDS.get(seed % 8, ()), *[BUSY] * 6 * (seed % 8 in BUSY_SEEDS))
+    own_blocks = (*AIMED_AT_BLOCKS, *AIMED_AT_CHANGES, *[BUSY] * 6 * (seed % 8 in BUSY_SEEDS))
     return Mix(
         faults=faults or own_faults + own_aimed + own_elastic + (own_blocks if ingests else ()),
         clients=clients or own_clients,

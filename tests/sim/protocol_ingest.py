@@ -30,6 +30,7 @@ from itertools import count, pairwise
 from pathlib import Path
 
 import msgspec
+import numpy as np
 import pyarrow as pa
 import trio
 
@@ -40,6 +41,7 @@ from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
 from dsdb.sql.ports.transactions import KeyExistsError, PortError, TransactionRetryError
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import chunk_key
+from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.folding.maintenance import verify
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
@@ -232,12 +234,13 @@ class IngestClients(Clients):
         errors: list[Exception] = []
 
         async def lay(part: list[bytes]) -> None:
+            actions = np.full(len(part), RowAction.INSERT, np.uint8)
             try:
-                found = await layer.write(part, [pa.array([stored(row)] * len(part), pa.binary())])
+                found = await layer.change(part, [pa.array([stored(row)] * len(part), pa.binary())], actions)
             except Exception as error:  # raised again below
                 errors.append(error)
                 return
-            missed.extend([key for begin, end in found for key in part[begin:end]])
+            missed.extend([part[place] for place in found])
 
         if chance.random() < 0.5:
             async with trio.open_nursery() as nursery:

@@ -179,7 +179,7 @@ class SimNode:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=router.cache, peers=peers, clock=clock)
         timestamps.source = self.oracle
         self.counters = TxnCounters()
-        self.cleaner = TxnCleaner(router, self.oracle, self.counters, can_commit_at_nodes=store.cluster_format.can_commit_at_nodes)
+        self.cleaner = TxnCleaner(router, self.oracle, self.counters)
         self.heartbeats = LockHeartbeats(router, self.oracle)
         self.deadlocks = DeadlockDetector(store.waits, node_id, peers, nodes=lambda: map(NodeId, sorted(network.processes)))
         resolver = ConflictResolver(router, self.oracle, self.counters, self.cleaner)
@@ -193,8 +193,6 @@ class SimNode:
             heartbeats=self.heartbeats,
             counters=self.counters,
             worker=host.worker,
-            can_change_blocks=store.cluster_format.can_change_blocks,
-            can_write_pages=store.cluster_format.can_write_pages,
         )
         self.meta = MetaWriter(self.transactions, is_leaseholder=lambda range_id: store.leaseholder_hint(range_id) == StoreId(host.node_id))
         store.on_descriptor_applied(self._descriptor_applied)

@@ -37,7 +37,6 @@ from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.store.identity import CHANGES_SINCE
 from dsdb.txn import one_range_commit
 from tests.checkers.history import Violation
 from tests.sim.change_events import ChangeEvents
@@ -131,7 +130,7 @@ class Simulation:
         if mix.ingests:
             self.change_faults.install()
             facts = IngestEvents(hooks, events)
-            ChangeEvents(hooks, events, facts.committed, lambda: self.change_faults.format >= CHANGES_SINCE)
+            ChangeEvents(hooks, events, facts.committed)
             kind = AimedIngests if isinstance(mix.ingests, tuple) else ChangeClients
             self.ingests = kind(self.heap, self.hosts, self.ingest_chance, events, self.clients, facts)
             if isinstance(mix.ingests, tuple):
@@ -215,7 +214,6 @@ class Simulation:
     async def start(self, host: Host) -> None:
         host.starts += 1
         node = SimNode(host, self.network, self.config, random.Random(self.chance.getrandbits(64)))
-        self.change_faults.started(node)
         if HOT in self.mix.faults:
             node.split_by_itself(splitting(self, node))
         with trio.fail_after(60):

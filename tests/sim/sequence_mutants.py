@@ -86,7 +86,12 @@ def rounds_serve_later_requests(patch: pytest.MonkeyPatch) -> None:
 
 def every_node_is_an_issuer(patch: pytest.MonkeyPatch) -> None:
     """A node without the lease moves the mark itself, past the issuer's reserved values."""
-    patch.setattr(NodeSequences, "ask", lambda self, request: self.issuer.serve(request, is_shared=not self.issuer._lease_term()))
+
+    async def ask(self, request):
+        issuer = self.issuer if self.issuer._lease_term() else SequenceIssuer(self.issuer._begin, lambda: 1)
+        return await issuer.serve(request)
+
+    patch.setattr(NodeSequences, "ask", ask)
 
 
 MUTANTS = (

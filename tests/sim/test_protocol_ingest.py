@@ -16,7 +16,7 @@ from tests.sim.protocol_sim import simulate
 
 SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
     (12, 25.0, ("gateway", "transfer")),
-    (4, 25.0, ("gateway", "power", "released")),
+    (4, 25.0, ("gateway", "power")),
     (18, 15.0, ("storm", "late")),
     (14, 25.0, ("crash", "split")),
     (1, 10.0, ("relaid",)),
@@ -24,7 +24,7 @@ SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
 CHANGE_SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
     (2, 8.0, ("block echo", "stalls")),
     (5, 8.0, ("torn merge",)),
-    (6, 8.0, ("upgrade", "relaid", "transfer")),
+    (6, 8.0, ("relaid", "transfer")),
 )
 ROUNDS_MAX = 12
 """If a change of the product has moved the rare events, so many rounds with other seeds may follow."""

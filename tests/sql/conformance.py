@@ -48,9 +48,6 @@ class LocalIssuer:
         self.issuer = SequenceIssuer(store.begin, lambda: 1)
         self.ask = self.issuer.serve
 
-    def has_older_nodes(self) -> bool:
-        return False
-
 
 class LocalDatabase:
     """The SQL layers of one node over a local store."""

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import pyarrow as pa
 import pytest
 import trio
-from test_flushes import LEFT_SPAN, begin, commit, lay, own, resolve, roll_back
-from txn_desk import ABORTED, BORDER, COMMITTED, LEFT, A, TxnDesk, X, on_two_ranges
+from test_flushes import LEFT_SPAN, begin, commit, lay, own, resolve
+from txn_desk import BORDER, COMMITTED, LEFT, A, TxnDesk, X, on_two_ranges
 
 from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError, LockNotAvailable
 from dsdb.kv.intent_requests import (
@@ -14,9 +14,7 @@ from dsdb.kv.intent_requests import (
     LayBlockRequest,
     RecordReply,
     ResolveSpansRequest,
-    SpansReply,
     TxnMeta,
-    UnpackBlocksRequest,
 )
 from dsdb.kv.lock_requests import LockedReadRequest
 from dsdb.kv.requests import BumpReply, ClearSpanRequest, RefreshReply, RefreshRequest, ScanRequest, SplitRequest, TransferLeaseRequest
@@ -29,7 +27,6 @@ from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
-from dsdb.store import StoreConfig
 from dsdb.store.requests import intent_request_server
 
 LAYOUT = RowLayout(layout_id=7, columns=(LayoutColumn(column_id=1, kind=Kind.INT, width=8),))
@@ -78,11 +75,6 @@ def chunks_left(desk: TxnDesk, store_id: int = 1) -> int:
 
 def open_blocks(desk: TxnDesk, store_id: int = 1) -> int:
     return len(desk.cluster.store(store_id)._replicas[LEFT].machine.provisional)
-
-
-async def unpack(desk: TxnDesk, meta: TxnMeta, span: Span = LEFT_SPAN) -> None:
-    reply = await desk.call(span.start, lambda range_id: UnpackBlocksRequest(range_id, meta, (span,)))
-    assert reply == SpansReply()
 
 
 def test_a_block_intent_becomes_a_block_at_the_commit() -> None:
@@ -208,19 +200,6 @@ def test_a_writer_in_its_span_waits_for_its_end() -> None:
     on_two_ranges(body)
 
 
-def test_beside_older_nodes_an_older_writer_aborts_it() -> None:
-    async def body(desk: TxnDesk) -> None:
-        (await desk.store()).waits.has_older_nodes = lambda: True
-        older = desk.meta()
-        meta, ts = await laid(desk)
-        await begin(desk, older)
-        await lay(desk, older, desk.now(), {BETWEEN: b"w"})
-        assert await commit(desk, meta, ts) == RecordReply(ABORTED)
-        assert chunks_left(desk) == open_blocks(desk) == 0
-
-    on_two_ranges(body)
-
-
 @pytest.mark.parametrize("what", ["version", "tombstone", "intent", "own intent", "block intent", "own block intent", "block"])
 def test_it_is_laid_in_a_void_span_only(what: str) -> None:
     async def body(desk: TxnDesk) -> None:
@@ -311,40 +290,6 @@ def test_rows_between_its_rows_may_be_laid_by_their_own_transaction_and_no_key_t
         assert folded(desk) == [(FIRST, ts)]
 
     on_two_ranges(body)
-
-
-def test_unpacked_it_is_an_intent_for_each_row() -> None:
-    async def body(desk: TxnDesk) -> None:
-        meta, ts = await laid(desk)
-        await lay(desk, meta, ts, {BETWEEN: b"w"}, 2, absent=True)
-        await unpack(desk, meta)
-        await unpack(desk, meta)
-        assert chunks_left(desk) == open_blocks(desk) == 0
-        assert [await own(desk, meta, key, ts) for key in KEYS] == [value(0), value(1), value(2)]
-        assert await lay(desk, meta, ts, {KEYS[0]: b"other"}, 3) == ts
-        await roll_back(desk, meta, 0, 4, Span(KEYS[1], key_after(KEYS[1])))
-        assert await commit(desk, meta, ts) == RecordReply(COMMITTED, ts)
-        await resolve(desk, meta, ts)
-        assert [await desk.read(key) for key in (*KEYS, BETWEEN)] == [b"other", None, value(2), b"w"]
-
-    on_two_ranges(body)
-
-
-def test_two_copies_of_a_request_to_unpack_find_no_damage(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The faster copy drops the chunks of a block that the slower one has yet to read."""
-    monkeypatch.setattr("dsdb.store.requests.intent_request_server.SLICE_KEYS", 1)
-
-    async def body(desk: TxnDesk) -> None:
-        meta, ts = await laid(desk)
-        await lay_block(desk, meta, ts, (ABOVE,), sequence=2)
-        store, later = await desk.store(), Span(ABOVE, key_after(ABOVE))
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(store.serve, UnpackBlocksRequest(LEFT, meta, (later,)))
-            await store.serve(UnpackBlocksRequest(LEFT, meta, (LEFT_SPAN,)))
-        assert chunks_left(desk) == open_blocks(desk) == 0
-        assert [await own(desk, meta, key, ts) for key in (*KEYS, ABOVE)] == [value(0), value(1), value(2), value(0)]
-
-    on_two_ranges(body, config=StoreConfig(column_cache_bytes=1))
 
 
 def test_the_janitor_settles_what_a_dead_gateway_has_left() -> None:

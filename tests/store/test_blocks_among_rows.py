@@ -1,13 +1,13 @@
 """Block intents among other rows (rule 48), at moments that whole transactions hardly hit."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Sequence
 from functools import partial
 from typing import Any
 
 import pytest
 import trio
-from test_block_intents import BELOW, FIRST, KEYS, LAST, block_of, engine_of, laid, open_blocks, value
-from test_flushes import begin, commit, lay, own, resolve, roll_back
+from test_block_intents import BELOW, FIRST, KEYS, LAST, block_of, engine_of, laid, value
+from test_flushes import begin, commit, lay, own, resolve
 from txn_desk import LEFT, TxnDesk, on_two_ranges
 
 from dsdb.kv.errors import Conflict, KvError, Unavailable
@@ -93,25 +93,5 @@ def test_a_key_share_lock_finds_a_row_that_a_committed_block_has_put_where_none_
         reader, ts = desk.meta(), desk.now()
         reply = await (await desk.store()).serve(LockedReadRequest(LEFT, (MIDDLE,), ts, reader.attempt, ts, mode=LockMode.KEY_SHARE))
         assert reply.values == (value(1),)
-
-    on_two_ranges(body)
-
-
-@pytest.mark.parametrize(
-    "late_copy",
-    [
-        lambda desk, meta, ts: lay(desk, meta, ts, {FIRST: b"v"}, 2),
-        lambda desk, meta, ts: roll_back(desk, meta, 0, 2),
-        lambda desk, meta, ts: desk.call(FIRST, lambda _: changes(meta, ts, KEYS, 2)),
-    ],
-)
-def test_no_command_that_released_nodes_misread_is_proposed_while_they_may_return(late_copy: Callable[..., Awaitable[Any]]) -> None:
-    async def body(desk: TxnDesk) -> None:
-        store = await desk.store()
-        store.cluster_format.known = 2
-        meta, ts = await laid(desk)
-        with trio.move_on_after(0.3):
-            await refused(late_copy(desk, meta, ts), Unavailable)
-        assert (open_blocks(desk), store._replicas[LEFT].machine.provisional.oldest().is_exclusive) == (1, True)
 
     on_two_ranges(body)

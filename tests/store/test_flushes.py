@@ -188,7 +188,8 @@ def test_readers_pass_very_many_intents_of_an_aborted_transaction_without_resolv
         meta = desk.meta()
         await begin(desk, meta)
         await lay(desk, meta, desk.now(), dict.fromkeys(keys, b"1"))
-        assert await push(desk, meta, desk.now(), Pusher(Timestamp(1), wounds=True)) == RecordReply(ABORTED)
+        await trio.sleep(6)  # its gateway is silent
+        assert await push(desk, meta, desk.now(), Pusher(Timestamp(1))) == RecordReply(ABORTED)
         reply = await desk.call(A, lambda range_id: ScanRequest(range_id, LEFT_SPAN, desk.now(), 10_000, 1 << 20))
         assert list(zip(reply.keys, reply.values)) == [(keys[3], b"old")]
         assert all(desk.intent(key) is not None for key in keys)
@@ -300,7 +301,7 @@ def test_rule_28_a_pending_record_survives_its_lease_and_then_commits_above_its_
 def test_rule_28_a_record_is_not_begun_after_an_abort_nor_below_the_low_water() -> None:
     async def body(desk: TxnDesk) -> None:
         aborted = desk.meta()
-        assert await push(desk, aborted, desk.now(), Pusher(Timestamp(1), wounds=True)) == RecordReply(ABORTED)
+        assert await push(desk, aborted, desk.now(), Pusher(Timestamp(1))) == RecordReply(ABORTED)
         assert await begin(desk, aborted) == RecordReply(ABORTED)
         old = desk.meta(B)
         await desk.cluster.call(lambda range_id: SplitRequest(range_id, B, 9), A)  # type: ignore[arg-type]
@@ -356,19 +357,20 @@ def test_readers_wait_for_a_large_transaction_that_they_have_pushed_at_its_commi
     on_two_ranges(body)
 
 
-def test_rule_28_a_pending_attempt_is_aborted_by_an_older_writer_or_when_its_gateway_is_silent() -> None:
+def test_rule_28_a_pending_attempt_is_aborted_only_when_its_gateway_is_silent() -> None:
     async def body(desk: TxnDesk) -> None:
-        older = Pusher(Timestamp(1), wounds=True)
+        older = Pusher(Timestamp(1))
         meta = desk.meta()
-        younger = Pusher(desk.now(), wounds=True)
+        younger = Pusher(desk.now())
         await begin(desk, meta)
         assert await push(desk, meta, desk.now(), younger) == RecordReply(PENDING)
-        assert await push(desk, meta, desk.now(), Pusher(Timestamp(1))) == RecordReply(PENDING)
+        assert await push(desk, meta, desk.now(), older) == RecordReply(PENDING)
+        await trio.sleep(6)
         assert await push(desk, meta, desk.now(), older) == RecordReply(ABORTED)
         assert await commit(desk, meta, desk.now()) == RecordReply(ABORTED)
         assert await begin(desk, meta) == RecordReply(ABORTED)
         silent = desk.meta()
-        younger = Pusher(desk.now(), wounds=True)
+        younger = Pusher(desk.now())
         await begin(desk, silent)
         for _ in range(4):
             await trio.sleep(3)

@@ -27,7 +27,6 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store, StoreConfig
-from dsdb.store.identity import PAGES_SINCE
 from dsdb.store.maintenance.folding import is_worth_folding
 from dsdb.store.maintenance.range_checksum import checksum
 from dsdb.store.replica.stored_state import ReplicaKeys
@@ -243,18 +242,16 @@ def test_raft_snapshots_bring_blocks_as_they_are() -> None:
     simulate(4, body, config=CONFIG)
 
 
-@pytest.mark.parametrize("known", [PAGES_SINCE - 1, PAGES_SINCE])
 @small_pages()
-def test_folds_and_splits_write_pages_only_once_all_nodes_can_read_them(known: int) -> None:
+def test_folds_and_splits_write_pages() -> None:
     async def body(cluster: Cluster) -> None:
-        cluster.store(1).cluster_format.known = known
         leader = await filled(cluster)
         await trio.sleep(RESTED_S)
         await leader.serve(SplitRequest(TABLES, key(21), RangeId(11)))
         await trio.sleep(1.0)
         entries = list(Blocks(cluster.engines[StoreId(1)]).entries(TABLE))
-        assert {entry.format for entry in entries} == {1 + (known == PAGES_SINCE)}
-        assert any(entry.shifts for entry in entries) == (known == PAGES_SINCE)
+        assert {entry.format for entry in entries} == {2}
+        assert any(entry.shifts for entry in entries)
 
     simulate(3, body, config=CONFIG)
 

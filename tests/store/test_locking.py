@@ -197,11 +197,9 @@ def test_locks_end_with_a_refusal_a_conflict_and_an_unlock() -> None:
     on_one_store(body)
 
 
-@pytest.mark.parametrize("has_older_nodes", [False, True])
-def test_of_two_that_want_each_others_locks_the_younger_is_a_victim_or_is_wounded(has_older_nodes: bool) -> None:
+def test_of_two_that_want_each_others_locks_the_younger_is_a_victim() -> None:
     async def body(client: Callable[[], Client]) -> None:
         older, younger = client(), client()
-        older.store.waits.has_older_nodes = lambda: has_older_nodes
         await older.lock(A)
         await younger.lock(B)
         ended: list[object] = []
@@ -218,7 +216,7 @@ def test_of_two_that_want_each_others_locks_the_younger_is_a_victim_or_is_wounde
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(finish, younger, A)
                 nursery.start_soon(finish, older, B)
-        assert ended == ([older.attempt, younger.attempt] if has_older_nodes else [LockNotAvailable(A, is_deadlock=True), older.attempt])
+        assert ended == [LockNotAvailable(A, is_deadlock=True), older.attempt]
 
     on_one_store(body)
 
@@ -258,7 +256,7 @@ def test_the_locks_of_one_that_is_never_heard_of_again_pass_on() -> None:
     on_one_store(body)
 
 
-def test_a_write_without_a_lock_overtakes_no_holder_except_beside_older_nodes() -> None:
+def test_a_write_without_a_lock_overtakes_no_holder() -> None:
     async def body(client: Callable[[], Client]) -> None:
         older, holder = client(), client()
         await holder.lock(A)
@@ -271,9 +269,6 @@ def test_a_write_without_a_lock_overtakes_no_holder_except_beside_older_nodes() 
             await holder.store.serve(UnlockRequest(TABLES, (holder.attempt,)))
         last = client()
         assert await last.value(A) == b"older", "it waits for a moment"
-        last.store.waits.has_older_nodes = lambda: True
-        assert isinstance(await client().commit(A, b"younger"), CommitReply)
-        assert last.store.locks() == []
 
     on_one_store(body)
 

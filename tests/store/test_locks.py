@@ -31,13 +31,12 @@ def ask(
     *keys: bytes,
     wait: LockWait = LockWait.WAIT,
     start: int | None = None,
-    wounds: bool = False,
     mode: LockMode = LockMode.UPDATE,
     savepoint: int = 0,
     now: float = 0,
 ) -> LockClaim:
     began = Timestamp(number if start is None else start)
-    return locks.claim(LockClaim(attempt(number), began, keys, [mode] * len(keys), wait, savepoint=savepoint, wounds=wounds), now)
+    return locks.claim(LockClaim(attempt(number), began, keys, [mode] * len(keys), wait, savepoint=savepoint), now)
 
 
 def holders(locks: LockTable) -> dict[bytes, int]:
@@ -75,18 +74,6 @@ def test_skip_leaves_out_what_others_hold() -> None:
     skipped = ask(locks, 2, b"a", b"b", b"c", wait=LockWait.SKIP)
     assert (skipped.state, skipped.locked) == (ClaimState.GRANTED, [True, False, True])
     assert holders(locks) == {b"a": 2, b"b": 1, b"c": 2}
-
-
-def test_a_claim_that_wounds_takes_only_from_the_younger() -> None:
-    locks = table()
-    ask(locks, 5, b"a")
-    assert ask(locks, 3, b"a").state is ClaimState.WAITING, "other claims wait, whatever their age"
-    assert ask(locks, 7, b"a", wounds=True).state is ClaimState.WAITING, "it is the younger"
-    assert locks.wounds == 0
-    older = ask(locks, 4, b"a", wounds=True)
-    assert (locks.wounds, holders(locks)) == (1, {b"a": 3}), "the first in the queue is older still"
-    locks.release(attempt(3), 0)
-    assert older.state is ClaimState.GRANTED
 
 
 CONFLICTS = {"KEY_SHARE": "...#", "SHARE": "..##", "NO_KEY_UPDATE": ".###", "UPDATE": "####"}

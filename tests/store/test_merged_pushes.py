@@ -15,7 +15,7 @@ from dsdb.store.transactions.txn_pusher import PushResult
 from tests.sim.simulated_time import run_in_simulated_time
 
 META = TxnMeta(AttemptId(b"a" * 16), b"\x10a", Timestamp(50))
-YOUNGER, OLDER = Pusher(Timestamp(60), wounds=True), Pusher(Timestamp(40), wounds=True)
+YOUNGER, OLDER = Pusher(Timestamp(60)), Pusher(Timestamp(40))
 PUSHED, COMMITTED = PushResult(TxnStatus.PUSHED), PushResult(TxnStatus.COMMITTED, Timestamp(70))
 
 
@@ -74,7 +74,7 @@ def test_a_push_counts_up_to_its_timestamp() -> None:
 def test_who_need_not_wait_does_not() -> None:
     anchor = Anchor(lambda: PushResult(TxnStatus.PENDING))
     _, took = pushed(anchor, (90, True, YOUNGER), (90, True, OLDER), (90, False, YOUNGER), (90, True, YOUNGER))
-    assert (took, anchor.asked) == (1, [(90, True), (90, True), (90, False)])
+    assert (took, anchor.asked) == (1, [(90, True), (90, False)])
 
 
 def test_an_error_is_everybodys_too() -> None:

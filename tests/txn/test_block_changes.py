@@ -7,7 +7,6 @@ import pyarrow as pa
 import pytest
 import trio
 
-from dsdb.kv.intent_requests import SpansReply
 from dsdb.sql.ports.transactions import Isolation, LockStrength, RowLockedError, RowWait, TransactionRetryError
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import RowAction
@@ -17,8 +16,6 @@ from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
-from dsdb.store.identity import PAGES_SINCE
-from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.txn import KvTransaction
 from tests.seeds import seeds
 from tests.storage.small_pages import small_pages
@@ -190,55 +187,16 @@ def test_a_block_overwrites_no_row_that_changed_after_it_was_read(level: Isolati
     on_nodes(body)
 
 
-def test_an_exclusive_block_leaves_a_buffered_key_to_its_caller() -> None:
-    async def body(cluster: Cluster) -> None:
-        txn = cluster.begin()
-        txn.insert(ROWS[1], value(1))
-        writer = txn.block_writer(LAYOUT)
-        await writer.begin(ROWS[0], ROWS[2])
-        assert await writer.write(ROWS[:3], [pa.array([0, 0, 0], pa.int64())]) == [(0, 3)]
-
-    on_nodes(body)
-
-
-def test_the_clean_up_leaves_no_intent_where_a_released_node_runs_out_of_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    resolve_spans, asked = IntentRequestServer._resolve_spans, list[bytes]()
-
-    async def forget_first_span(server: IntentRequestServer, replica, request):
-        if len(request.spans) > 1 and request.attempt not in asked:
-            asked.append(request.attempt)
-            return SpansReply(request.spans[1:])
-        return await resolve_spans(server, replica, request)
-
-    monkeypatch.setattr(IntentRequestServer, "_resolve_spans", forget_first_span)
-
-    async def body(cluster: Cluster) -> None:
-        parts, txn = cluster.of(cluster.hosts[0]), cluster.begin()
-        parts.cleaner._has_older_nodes = lambda: True
-        parts.store.cluster_format.known = 2
-        assert not txn.block_writer(LAYOUT).can_change
-        for key in (ROWS[0], ROWS[9]):
-            put(txn, key, 1)
-        await txn.flush()
-        await txn.commit()
-        await cluster.is_clean(2)
-        assert txn.attempt in asked
-
-    on_nodes(body)
-
-
 @small_pages()
-def test_blocks_get_pages_and_runs_only_once_all_nodes_can_read_them() -> None:
+def test_blocks_get_pages_and_runs() -> None:
     async def body(cluster: Cluster) -> None:
-        for rest, known in enumerate((PAGES_SINCE - 1, PAGES_SINCE - 1, PAGES_SINCE)):
-            for host in cluster.hosts:
-                cluster.of(host).store.cluster_format.known = known
+        for rest in range(3):
             await commit(cluster, dict.fromkeys(ROWS[rest::3], 1))
             await check_replicas(cluster)
             for host in cluster.hosts:
                 entries = list(Blocks(host.engine).entries(ALL))
-                assert {entry.format for entry in entries} == {1 + (known == PAGES_SINCE)}
-                assert any(entry.runs or entry.shifts for entry in entries) == (known == PAGES_SINCE)
+                assert {entry.format for entry in entries} == {2}
+                assert any(entry.runs or entry.shifts for entry in entries)
         assert await rows_of(cluster.begin()) == stored(dict.fromkeys(ROWS, 1))
 
     on_nodes(body)

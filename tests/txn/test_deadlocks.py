@@ -27,14 +27,12 @@ class Nodes:
     def __init__(self) -> None:
         self.graphs = {node: WaitGraph() for node in NODES}
         self.sessions: list[tuple[bytes, bytes]] = []
-        self.has_older_nodes = False
         self.detectors = {
             node: DeadlockDetector(
                 self.graphs[node],
                 node,
                 cast(Peers, self),
                 nodes=lambda: NODES,
-                has_older_nodes=lambda: self.has_older_nodes,
                 sessions=lambda: self.sessions,
             )
             for node in NODES
@@ -126,14 +124,12 @@ def test_a_session_and_its_attempt_are_one_party() -> None:
     on_nodes(body)
 
 
-def test_a_busy_queue_costs_few_messages_and_older_nodes_get_none() -> None:
+def test_a_busy_queue_costs_few_messages() -> None:
     async def body(nodes: Nodes) -> None:
-        for has_older_nodes, calls_max in ((False, 60), (True, 0)):
-            nodes.has_older_nodes, nodes.calls = has_older_nodes, 0
-            for age in range(1, 500):
-                with nodes.wait(1, attempt(age), age, attempt(age - 1)):
-                    await trio.sleep(0.002)
-            await trio.sleep(1)
-            assert nodes.calls <= calls_max
+        for age in range(1, 500):
+            with nodes.wait(1, attempt(age), age, attempt(age - 1)):
+                await trio.sleep(0.002)
+        await trio.sleep(1)
+        assert nodes.calls <= 60
 
     on_nodes(body)

@@ -3,7 +3,6 @@
 import contextlib
 from collections.abc import AsyncIterator, Iterable
 
-import msgspec
 import pytest
 
 from dsdb.kv.ids import RangeId
@@ -11,7 +10,6 @@ from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, StatementRetryError, TransactionRetryError
 from dsdb.storage.keys import Span
-from dsdb.store.transactions import intents
 from dsdb.txn import KvTransaction
 from dsdb.txn.isolation import checks
 from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
@@ -242,7 +240,7 @@ def test_each_level_reads_and_checks_what_it_promises() -> None:
     on_nodes(body)
 
 
-def test_no_update_is_lost_if_checks_are_joined_or_leaseholders_ignore_them(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_update_is_lost_if_checks_are_joined(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()
         with monkeypatch.context() as patch:
@@ -254,15 +252,5 @@ def test_no_update_is_lost_if_checks_are_joined_or_leaseholders_ignore_them(monk
                 txn.begin_statement()
                 txn.put(B, b"mine")
                 assert not await commits(cluster, txn)
-        factory = cluster.of(cluster.hosts[0]).transactions
-        factory._services = msgspec.structs.replace(factory._services, has_older_nodes=lambda: True)
-        monkeypatch.setattr(intents, "_check_unchanged", lambda *_: None)
-        for changed in (A, C):
-            async with fresh(cluster, READ_COMMITTED) as txn:
-                await txn.get([A])
-                await change(cluster, [changed])
-                txn.put(A, b"mine")
-                await txn.flush()
-                assert await commits(cluster, txn) == (changed == C)
 
     on_nodes(body)

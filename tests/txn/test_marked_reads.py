@@ -9,7 +9,6 @@ import pytest
 import dsdb
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import ScanRequest, SplitRequest
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import LeafStage, SpanScan, TransactionRetryError
 from dsdb.storage.keys import TABLE_PREFIX, Span
@@ -167,20 +166,6 @@ def test_scans_share_one_request_for_each_range_and_conflict_only_where_they_rea
                     await txn.commit()
             else:
                 await txn.commit()
-
-    on_nodes(body)
-
-
-def test_beside_older_nodes_nothing_is_flushed_under_a_reader(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: Cluster) -> None:
-        txn = cluster.begin()
-        txn.put(KEYS[0], b"1")
-        with monkeypatch.context() as patch:
-            patch.setattr("dsdb.node.cluster.node_directory.Directory.has_outdated", lambda self, format: True)
-            with txn.reader(), pytest.raises(FeatureNotSupportedError, match="until all nodes run the new version"):
-                await txn.flush()
-            await txn.flush()
-        await txn.commit()
 
     on_nodes(body)
 

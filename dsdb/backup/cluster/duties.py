@@ -102,13 +102,6 @@ class DutiesRestore:
         self._services = services
         self.notices: list[Notice] = []
 
-    async def check_versions(self) -> None:
-        """Raise FeatureNotSupportedError if some nodes would misread the rows of jobs."""
-        if any(feed.sends_tombstones for feed in self._saved.feeds):
-            await self._services.catalogs.check_versions("restored changefeeds with tombstones are", format=4)
-        if self._saved.schedules or self._saved.feeds:
-            await self._services.catalogs.check_versions("restored schedules and changefeeds are", format=3)
-
     async def configure_tables(self, restore: Restore) -> None:
         """Give the tables of a restored database their rules.  They end with the tables if the restore fails.  Raises PortError."""
         for old_id, table in restore.restored_tables.items():

@@ -60,7 +60,6 @@ class ClusterRestore:
         self._check_target(self._execution.catalog)
         cluster = cluster_at(chain, moment)
         duties = DutiesRestore(cluster.duties, self._services)
-        await duties.check_versions()
         await self._number_roles(cluster.roles)
         for database in cluster.databases:
             restore = Restore(self._statement, self._execution, self._roles)

@@ -45,6 +45,11 @@ MEET_S = 2.0
 """Time limit of such a call."""
 JOIN_PAUSE_S = 0.3
 """Pause after trying all addresses to join."""
+UPGRADE_STOPPED = (
+    f"This version of dsdb serves beside older nodes only in a cluster of version {formats.CLUSTER_OF_LAST_RELEASE}.  "
+    "Stop all nodes, and then start them with this version; or first upgrade node by node to dsdb 0.4, and run "
+    f"SET CLUSTER SETTING version = {formats.CLUSTER_OF_LAST_RELEASE} there."
+)
 
 
 class JoinRequest(msgspec.Struct, frozen=True, array_like=True):
@@ -54,13 +59,14 @@ class JoinRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class JoinReply(msgspec.Struct, frozen=True, array_like=True):
-    """The ids of a new node, and the addresses of the others."""
+    """The ids of a new node, the addresses of the others, and the format of the cluster, which releases do not send."""
 
     cluster_id: str
     node_id: NodeId
     store_id: StoreId
     nodes: tuple[NodeEntry, ...]
     system_range: RangeDescriptor | None
+    format: int | None = None
 
 
 class MeetRequest(msgspec.Struct, frozen=True, array_like=True):
@@ -160,7 +166,9 @@ class Membership:
         transactions: TransactionFactory,
         on_node: Callable[[NodeEntry], None],
         duplicates: Duplicates,
+        cluster_format: Callable[[], int],
     ) -> None:
+        self._cluster_format = cluster_format
         self._cluster_id = cluster_id
         self._directory = directory
         self._own = own
@@ -193,7 +201,8 @@ class Membership:
         except (PortError, SqlError) as error:
             raise KvError(Unavailable(str(error))) from error
         log.info("node %d joins the cluster", number)
-        return JoinReply(self._cluster_id, NodeId(number), StoreId(number), self._directory.entries(), self._system_range())
+        nodes = self._directory.entries()
+        return JoinReply(self._cluster_id, NodeId(number), StoreId(number), nodes, self._system_range(), self._cluster_format())
 
     async def serve_meet(self, request: MeetRequest) -> MeetReply:
         """Merge the caller's directory, and return this node's."""
@@ -338,11 +347,13 @@ async def ask_to_join(
     with trio.move_on_after(timeout_s):
         while True:
             for address in addresses:
-                peers = peers_of(address)
+                peers, is_too_old = peers_of(address), False
                 async with trio.open_nursery() as nursery:
                     await nursery.start(peers.run)
                     try:
-                        return await peers.call(NodeId(0), JOIN, JoinRequest(formats.CLUSTER), timeout_s=5.0)
+                        if (reply := await _join_unless_too_old(peers)) is not None:
+                            return reply
+                        is_too_old = True
                     except KvError as error:
                         reasons[address] = str(error)
                         if isinstance(error.detail, InvalidRequest):
@@ -358,11 +369,28 @@ async def ask_to_join(
                         reasons[address] = str(error).removeprefix("node 0 cannot be reached: ")
                     finally:
                         nursery.cancel_scope.cancel()
+                if is_too_old:
+                    raise StartError(f"the cluster of {address} is too old for this node to join.  {UPGRADE_STOPPED}")
             if refused.issuperset(addresses):
                 # A retry would be refused too: certificates and versions do not change in between.
                 raise StartError(f"all nodes refuse to let this one join ({_tried(reasons)}).")
             await trio.sleep(JOIN_PAUSE_S)
     raise StartError(f"no node to join answered within {timeout_s:.0f} s ({_tried(reasons) or 'no address was tried'}).")
+
+
+async def _join_unless_too_old(peers: Peers) -> JoinReply | None:
+    """Get ids from a node.  Return None if its cluster is older than the last release; the ids stay unused.  Raises KvError, RpcError."""
+    reply = await peers.call(NodeId(0), JOIN, JoinRequest(formats.CLUSTER), timeout_s=5.0)
+    if reply.format is not None:
+        return reply
+    # A release shows the format of its cluster only by refusing nodes that do not know it.
+    try:
+        await peers.call(NodeId(0), JOIN, JoinRequest(formats.CLUSTER_OF_LAST_RELEASE - 1), timeout_s=5.0)
+    except KvError as error:
+        if isinstance(error.detail, InvalidRequest):
+            return reply
+        raise
+    return None
 
 
 def _tried(reasons: dict[Address, str]) -> str:

@@ -93,18 +93,10 @@ class Directory:
         entry = self._nodes.get(node_of_attempt(attempt))
         return entry is not None and start_of_attempt(attempt) < entry.attempts_start_ms
 
-    def is_outdated(self, node_id: NodeId, format: int = formats.CLUSTER) -> bool:
-        """Say whether a node runs a version that does not know a format of the cluster, by default the newest."""
+    def is_outdated(self, node_id: NodeId) -> bool:
+        """Say whether a node runs an older version."""
         entry = self._nodes.get(node_id)
-        return entry is not None and entry.format < format
-
-    def has_outdated(self, format: int = formats.CLUSTER) -> bool:
-        """Say whether any node that was not given up `is_outdated`."""
-        return any(self.is_outdated(node_id, format) for node_id in self._nodes if node_id not in self.given_up)
-
-    def has_version_0_1(self) -> bool:
-        """Say whether any node runs one of the first two releases, which both call themselves 0.1."""
-        return self.has_outdated(format=3)
+        return entry is not None and entry.format < formats.CLUSTER
 
     def machines(self) -> int:
         """Return the number of machines that the nodes run on."""

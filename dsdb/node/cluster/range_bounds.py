@@ -10,12 +10,8 @@ from dsdb.coordinator.splitter import Splitter
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.node.cluster.splitting import RangeSplits
 from dsdb.ranges import Router
-from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.store.store import Store
 from dsdb.txn import TransactionFactory
-
-MERGES_SINCE = 2
-"""Version of the cluster from which on all nodes know merges."""
 
 
 class RangeBounds:
@@ -30,7 +26,6 @@ class RangeBounds:
         events: EventSink,
         tasks: BackgroundTasks,
         wake_coordinator: Callable[[], None],
-        catalogs: CatalogLeases,
     ) -> None:
         self.splits = RangeSplits(router=router, transactions=transactions, meta=meta, wake_coordinator=wake_coordinator, events=events)
         split = self.splits.split_without_event
@@ -45,6 +40,5 @@ class RangeBounds:
             merges=self.merges,
             router=router,
             transactions=transactions,
-            is_possible=lambda: (newest := catalogs.newest) is not None and newest.format >= MERGES_SINCE,
             events=events,
         )

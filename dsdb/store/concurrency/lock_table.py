@@ -12,7 +12,7 @@ those that strengthen a lock, those that do not wait, and those whose place in t
 
 Invariants:
 - The holders of a key do not conflict, and a key has a queue only while it has a holder.
-- A live holder loses a lock only to a claim that `wounds`, or if the table is full and no attempt has more locks than it.
+- A live holder loses a lock only if the table is full and no attempt has more locks than it.
 - Locks are advisory: correctness never depends on them.  A holder is not even notified when it loses one.
 - A key in a pack (`packed_locks`) gets an ordinary lock as well, before any other attempt is refused it or waits for it.
 - Memory is bounded by `locks_max` and `packed_bytes_max`.  The caller limits the waiting claims (`waiting`).
@@ -88,7 +88,7 @@ class _Hold(NamedTuple):
 class LockClaim:
     """A request for locks: the locks that it has, and the one that it waits for."""
 
-    __slots__ = ("attempt", "keys", "locked", "may_pass", "modes", "on_change", "rank", "savepoint", "state", "taken", "wait", "wounds")
+    __slots__ = ("attempt", "keys", "locked", "may_pass", "modes", "on_change", "rank", "savepoint", "state", "taken", "wait")
 
     def __init__(
         self,
@@ -99,7 +99,6 @@ class LockClaim:
         wait: LockWait = LockWait.WAIT,
         *,
         savepoint: int = 0,
-        wounds: bool = False,
     ) -> None:
         self.attempt = attempt
         self.rank = (start_ts, attempt)
@@ -110,8 +109,6 @@ class LockClaim:
         """One for each key."""
         self.wait = wait
         self.savepoint = savepoint
-        self.wounds = wounds
-        """It takes locks from younger holders, because nothing would find a deadlock."""
         self.may_pass = False
         """It passes the queue of the key that it waits for."""
         self.locked: list[bool] = []
@@ -165,8 +162,6 @@ class LockTable:
         """Keys whose queues may have claims that can go on."""
         self.waiting = 0
         """Number of waiting claims."""
-        self.wounds = 0
-        """Locks taken from younger holders so far."""
         self.abandoned = 0
         """Locks taken from silent holders so far."""
         self._dropped = 0
@@ -214,7 +209,7 @@ class LockTable:
         self._end(claim, ClaimState.GRANTED)
 
     def _unpack(self, asker: AttemptId, key: bytes) -> None:
-        """Give ordinary locks on a key to the other attempts that have it in packs, unless they were wounded there."""
+        """Give ordinary locks on a key to the other attempts that have it in packs, unless they have lost them there."""
         for pack in self._packed.of_others_in(asker, Span(key, key_after(key))):
             attempt = pack.rank[1]
             if key in pack.keys and not self._conflicting(attempt, key, pack.mode):
@@ -292,14 +287,6 @@ class LockTable:
         key = claim.key
         insort(self._queues.setdefault(key, []), claim)
         self._claims_of.setdefault(claim.attempt, []).append(claim)
-        if claim.wounds:
-            # Nothing would find a cycle through its place in the queue, either.
-            claim.may_pass = True
-            self._changed.append(key)
-            for holder in self._conflicting(claim.attempt, key, claim.mode):
-                if claim.rank < self._holds_of[holder][key].rank:
-                    self.wounds += 1
-                    self._weaken(holder, key, None)
         if claim.on_change is not None:
             claim.on_change()
 

@@ -80,8 +80,6 @@ class WaitGraph:
         """Victims so far, without soft waits."""
         self.on_wait: Callable[[], None] = lambda: None
         """Called when a wait begins; set by the detector."""
-        self.has_older_nodes: Callable[[], bool] = lambda: False
-        """Tells whether some nodes report no waits, so that transactions must wound each other instead; set by the detector."""
         self.is_orphaned: Callable[[AttemptId], bool] = lambda _: False
         """Tells whether the gateway of an attempt has restarted, so that nobody waits for it; set by the node."""
 

@@ -26,15 +26,13 @@ class LockHandover:
 
     def locks_from(self, replica: Replica, start: bytes) -> tuple[PassedLock, ...]:
         """Return the locks to pass on, at and above a key."""
-        # Gateways of earlier versions would not release them at their new place.
-        if not (replica.has_served and self._context.cluster_format.can_commit_at_nodes()):
+        if not replica.has_served:
             return ()
         ending = {attempt for proposal in replica.pending.values() for attempt in attempts_ended_by(proposal.command)}
         return replica.locks.passed_on(start, ending | self._context.committing, self._context.clock.now())
 
     def _send(self, replica: Replica, to: StoreId) -> None:
-        if self._context.cluster_format.can_commit_at_nodes():
-            self._outbox.pass_locks(to, replica.range_id, self.locks_from(replica, b""))
+        self._outbox.pass_locks(to, replica.range_id, self.locks_from(replica, b""))
 
     def receive(self, frame: StoreFrame) -> None:
         """Keep the locks in a frame."""

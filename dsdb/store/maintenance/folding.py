@@ -304,7 +304,6 @@ class Folding:
             start=start,
             rows_max=config.fold_block_rows,
             versions_max=config.fold_batch_versions,
-            in_pages=self._context.cluster_format.can_write_pages(),
         )
         return _Done(done.versions, done.grown_bytes, done.resume)
 

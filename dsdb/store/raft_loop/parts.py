@@ -53,7 +53,6 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
             machine.descriptor.end_key,
             context.config,
             context.disk_health.has_room,
-            in_pages=context.cluster_format.can_write_pages(),
             cache=context.column_cache,
         )
         machine.fold_invalidations += 1

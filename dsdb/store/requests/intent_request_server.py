@@ -38,7 +38,6 @@ from dsdb.kv.intent_requests import (
     StageRequest,
     TxnMeta,
     TxnStatus,
-    UnpackBlocksRequest,
 )
 from dsdb.kv.requests import BumpReply, Reply
 from dsdb.storage import mvcc
@@ -55,14 +54,11 @@ from dsdb.store.transactions.cleanup_queue import StepKind
 from dsdb.store.transactions.cleanups import Cleanups, propose_step_of
 from dsdb.store.transactions.conflicts import IntentClearer, evaluate_in_steps, evaluate_latched, evaluate_latched_nowait
 from dsdb.store.transactions.intents import SLICE_KEYS, Awaited, Writes, record_latch
-from dsdb.store.transactions.provisional_blocks import ProvisionalBlock
 
 SLICE_BYTES = 512 * 1024
 """Limit for the values of one command that lays intents.  A larger single value gets a command of its own."""
 LOOKED_AT_ROWS = 2_048
 """Entries of a span searched for intents without a pause: some milliseconds."""
-UNPACKED_MAX = 2
-"""Block intents unpacked by one request, about a second of work.  The reply lists the spans that are left."""
 BLOCKS_AT_ONCE = 16
 """Exclusive block intents resolved by one command, which takes a millisecond or two to apply."""
 SPANS_KEYS_MAX = 8_192
@@ -93,7 +89,6 @@ class IntentRequestServer:
             ResolveSpansRequest: self._resolve_spans,
             LayBlockRequest: self._lay_block,
             LayChangesRequest: self._lay_changes,
-            UnpackBlocksRequest: self._unpack_blocks,
         }
         """Handlers by request type."""
         self.starters: dict[type, Starter] = {
@@ -343,40 +338,6 @@ class IntentRequestServer:
             else:
                 await self._clearer.push_and_resolve(replica, met, pusher_of(request.block.meta), until)
 
-    async def _unpack_blocks(self, replica: Replica, request: UnpackBlocksRequest) -> Reply:
-        await self._writable(replica)
-        done = 0
-        until = self._context.clock.now() + SPANS_S
-        for place, span in enumerate(request.spans):
-            replica.require_span(span)
-            for block in replica.machine.provisional.own_in(span, request.meta.attempt):
-                if done == UNPACKED_MAX or (done and self._context.clock.now() > until):
-                    return SpansReply(request.spans[place:])
-                await self._unpack(replica, block)
-                done += 1
-        return SpansReply()
-
-    async def _unpack(self, replica: Replica, block: ProvisionalBlock) -> None:
-        if not block.is_exclusive or not block_intents.is_standing(replica, block):
-            # The transaction was aborted, or another copy of the request was faster.  The chunks of the block are gone.
-            return
-        answers: list[Waiter[Reply] | PrewriteReply] = []
-        with self._context.snapshot() as snapshot:
-            blocks = self._context.blocks_of(snapshot)
-            keys = blocks.keys(block.entry()).keys()
-            for begin in range(0, len(keys), SLICE_KEYS):
-                part = keys[begin : begin + SLICE_KEYS]
-                values = block_intents.row_values(blocks, block, begin, begin + len(part))
-
-                def decide(part: list[bytes] = part, values: list[bytes] = values) -> IntentCommand | PrewriteReply:
-                    return block_intents.unpack(replica, block, part, values)
-
-                answers.append(await evaluate_latched(replica, part, decide))
-                await trio.lowlevel.checkpoint()
-        for answer in answers:
-            await self._answer(answer)
-        await self._answer(await evaluate_latched(replica, (), lambda: block_intents.drop(replica, block), (block.span,)))
-
     def _next_intents(self, replica: Replica, span: Span, attempt: AttemptId) -> tuple[list[tuple[bytes, mvcc.Intent]], bytes | None]:
         """Find an attempt's intents at the start of a span, in the current engine.  Also return the key to continue from, if any."""
         engine = self._context.engine
@@ -445,8 +406,8 @@ def _stage_reply(reply: Reply) -> Reply:
 
 
 def pusher_of(meta: TxnMeta) -> Pusher:
-    """Return the pusher of an attempt that lays intents.  It may wound, because others may be waiting for it."""
-    return Pusher(meta.rank[0], meta.attempt, wounds=True)
+    """Return the pusher of an attempt that lays intents."""
+    return Pusher(meta.rank[0], meta.attempt)
 
 
 def _slice(request: PrewriteRequest, begin: int) -> Writes:

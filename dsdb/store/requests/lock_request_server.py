@@ -134,8 +134,7 @@ class LockRequestServer:
 
     def _claim(self, replica: Replica, request: LockedReadRequest) -> LockClaim:
         keys, modes = request.keys, request.write_modes or (request.mode,) * len(request.keys)
-        wounds = (request.holds_locks or len(keys) > 1) and len(replica.locks) > 0 and self._context.waits.has_older_nodes()
-        claim = LockClaim(request.attempt, request.start_ts, keys, modes, request.wait, savepoint=request.savepoint, wounds=wounds)
+        claim = LockClaim(request.attempt, request.start_ts, keys, modes, request.wait, savepoint=request.savepoint)
         return replica.locks.claim(claim, self._context.clock.now())
 
     async def _read(self, replica: Replica, request: LockedReadRequest) -> Reply:
@@ -240,22 +239,18 @@ class LockRequestServer:
         return serve_after
 
     async def _lock_writes(self, replica: Replica, request: _Write) -> LockClaim:
-        clock, locks, wounds = self._context.clock, replica.locks, self._context.waits.has_older_nodes()
+        clock, locks = self._context.clock, replica.locks
         (start_ts, attempt), keys, modes = _writes_of(request)
         self._check_room(replica)
-        claim = locks.claim(LockClaim(attempt, start_ts, keys, modes, wounds=wounds), clock.now())
+        claim = locks.claim(LockClaim(attempt, start_ts, keys, modes), clock.now())
         is_granted = False
         try:
             await self._wait(replica, claim, clock.now() + self._context.config.write_lock_wait_s, is_brief=True)
             is_granted = True
-        except KvError as error:
-            if not (wounds and isinstance(error.detail, LockNotAvailable)):
-                raise
         finally:
             if not is_granted:
                 locks.withdraw(claim, clock.now())
-        # An older gateway would not take the locks and try again, so the write goes first, as the oldest of all.
-        return claim if is_granted else locks.claim(LockClaim(attempt, MIN_TIMESTAMP, keys, modes, wounds=True), clock.now())
+        return claim
 
     # ---- Reads ----
 
@@ -334,8 +329,8 @@ class LockRequestServer:
 
 
 def _pusher(request: LockedReadRequest) -> Pusher:
-    """Return the pusher of a locked read.  A transaction without locks blocks no one, so it never wounds."""
-    return Pusher(request.start_ts if request.holds_locks else MAX_TIMESTAMP, request.attempt, wounds=request.holds_locks)
+    """Return the pusher of a locked read."""
+    return Pusher(request.start_ts if request.holds_locks else MAX_TIMESTAMP, request.attempt)
 
 
 def _writes_of(request: _Write) -> tuple[Rank, Sequence[bytes], list[LockMode]]:

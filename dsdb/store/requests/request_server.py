@@ -383,7 +383,7 @@ class RequestServer:
             # newer versions, so start from the requested timestamp.
             ts = request.ts if met.is_write else met.ts
             until = until or self._clearer.deadline()
-            pusher = Pusher(request.start_ts or request.first_ts, request.attempt, wounds=request.holds_locks)
+            pusher = Pusher(request.start_ts or request.first_ts, request.attempt)
             await self._clearer.clear(replica, met, pusher, until)
 
     async def _commit_at(

@@ -8,7 +8,6 @@ key, or keep the earlier write.
 
 Invariants:
 - A row replaces only a row of an earlier block intent of its attempt, and only if no savepoint or reader's mark lies between them.
-- No command of rule 48 is proposed while a node of dsdb 0.1 could still get it.
 - A block intent is laid even if all its rows are left out, so that a late copy of the request finds it.
 """
 
@@ -20,7 +19,7 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
-from dsdb.kv.errors import BelowThreshold, Conflict, InvalidRequest, KvError, Unavailable
+from dsdb.kv.errors import BelowThreshold, Conflict, InvalidRequest, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import LayChangesReply, LayChangesRequest, PrewriteReply, RollBackRequest
 from dsdb.storage import mvcc
@@ -31,7 +30,6 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent
-from dsdb.store.identity import CHANGES_SINCE
 from dsdb.store.replica.commands import BlockRows, LayBlockCommand, LayChangesCommand, RollBackBlockCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import IntentsMet, require_written
@@ -68,7 +66,6 @@ def lay(
     block = request.block
     replica.require_writable()
     replica.require_keys(block.first_key, block.last_key)
-    _require_format(replica)
     standing = replica.machine.provisional.find(block.last_key, block.meta.attempt, block.sequence)
     if standing is not None:
         # The request was sent twice.
@@ -86,12 +83,6 @@ def lay(
             # Another leaseholder may have written the keys in between.
             raise KvError(replica.lease_error())
     return found.command()
-
-
-def _require_format(replica: Replica) -> None:
-    """Raise KvError unless this store knows that nodes of dsdb 0.1 cannot return.  Beside them, only late copies of requests come here."""
-    if not replica.context.cluster_format.can_change_blocks():
-        raise KvError(Unavailable(f"store {replica.context.store_id} has not learned of cluster version {CHANGES_SINCE} yet"))
 
 
 class _Lookup:
@@ -214,8 +205,6 @@ def own_rows(replica: Replica, attempt: AttemptId, keys: Sequence[bytes]) -> dic
 
 def replaced_rows(replica: Replica, rows: Sequence[OwnRow]) -> tuple[BlockRows, ...]:
     """Group rows that single intents replace by their block intents.  Raises KvError."""
-    if rows:
-        _require_format(replica)
     groups: dict[bytes, list[OwnRow]] = {}
     for own in rows:
         groups.setdefault(own.block.name, []).append(own)
@@ -230,5 +219,4 @@ def roll_back(replica: Replica, request: RollBackRequest, asked: ProvisionalBloc
     block = provisional.find(asked.last_key, asked.meta.attempt, asked.sequence)
     if block is None or not len(rows := provisional.rows_of(block).live_rows()):
         return PrewriteReply(MIN_TIMESTAMP)
-    _require_format(replica)
     return RollBackBlockCommand(replica.descriptor.generation, replica.lease_term, request.meta.attempt, _rows(block, rows))

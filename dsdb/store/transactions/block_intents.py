@@ -1,23 +1,15 @@
-"""Evaluates requests about exclusive block intents: laying one, and unpacking it into an intent for each row (rule 33).
+"""Evaluates the laying of exclusive block intents (rule 33): under a latch over the span, at a timestamp above every read of it.
 
-    lay      under a latch over the span, which must be empty, at a timestamp above every read of it
-    unpack   some rows at a time, under latches on their keys; then the block intent is dropped, under a latch over its span
-
-Each function runs without a wait, as in `intents`.  Gateways ask for unpacking only beside nodes of dsdb 0.1.
+Each function runs without a wait, as in `intents`.
 
 Invariants:
 - A block intent is laid only where no version, tombstone, block or intent lies, not even one of its own transaction.
-- Between unpacking and dropping, a key has an intent and also lies in the block.  Both belong to the same attempt, which does nothing else
-  in the meantime.
 """
 
-from collections.abc import Sequence
 
-import numpy as np
 
 from dsdb.kv.errors import InvalidRequest, KvError
-from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, PrewriteReply, ResolveReply
-from dsdb.storage.columnar.blocks.block import SnapshotBlocks
+from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.columnar.blocks.provisional import decode_provisional
 from dsdb.storage.engine.port import Family
@@ -25,9 +17,8 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after
 from dsdb.storage.versions import SUFFIXES_END
-from dsdb.store.replica.commands import DropBlockCommand, LayBlockCommand, PrewriteCommand
+from dsdb.store.replica.commands import LayBlockCommand
 from dsdb.store.replica.replica import Replica
-from dsdb.store.transactions.provisional_blocks import ProvisionalBlock
 
 BLOCK_BYTES_MAX = 16 << 20
 """Limit for the chunks of a block: the size of a log entry, and half of what may be in flight to a quorum."""
@@ -91,51 +82,3 @@ def _is_void(replica: Replica, span: Span, last_key: bytes) -> bool:
     # An existing block may surround the span without having rows in it.  A new block must not lie inside of it.
     entry = context.blocks.entry_at(span.start)
     return entry is None or entry.first_key > last_key
-
-
-# ---- Unpacking ----
-
-
-def is_standing(replica: Replica, block: ProvisionalBlock) -> bool:
-    """Return whether a block intent still exists, unchanged."""
-    return replica.machine.provisional.find(block.last_key, block.meta.attempt, block.sequence) is block
-
-
-def row_values(blocks: SnapshotBlocks, block: ProvisionalBlock, begin: int, end: int) -> list[bytes]:
-    """Return the values of some rows of a block intent."""
-    return list(blocks.row_values(block.entry(), np.arange(begin, end)))
-
-
-def unpack(replica: Replica, block: ProvisionalBlock, keys: Sequence[bytes], values: Sequence[bytes]) -> PrewriteCommand | PrewriteReply:
-    """Lay intents for some rows of a block intent, with its timestamp and sequence, except where the attempt has later writes.
-
-    Raises KvError.
-    """
-    replica.require_writable()
-    replica.require_keys(keys[0], keys[-1])
-    if not is_standing(replica, block):
-        # The transaction was aborted, or another copy of the request has finished.
-        return PrewriteReply(block.ts)
-    standing = replica.rows.key_states(keys)
-    rows = [(key, value) for key, value, current in zip(keys, values, standing) if current.intent is None]
-    if not rows:
-        return PrewriteReply(block.ts)
-    return PrewriteCommand(
-        generation=replica.descriptor.generation,
-        lease_term=replica.lease_term,
-        meta=block.meta,
-        # The block has covered the span since it was laid, so no read or write there lies at or above it.
-        ts=block.ts,
-        keys=tuple([key for key, _ in rows]),
-        values=tuple([value for _, value in rows]),
-        sequence=block.sequence,
-    )
-
-
-def drop(replica: Replica, block: ProvisionalBlock) -> DropBlockCommand | ResolveReply:
-    """Drop a block intent after unpacking.  Raises KvError."""
-    replica.require_writable()
-    replica.require_keys(block.first_key, block.last_key)
-    if not is_standing(replica, block):
-        return ResolveReply()
-    return DropBlockCommand(replica.descriptor.generation, replica.lease_term, block.meta.attempt, block.first_key)

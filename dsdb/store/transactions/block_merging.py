@@ -60,7 +60,6 @@ class BlockMerging:
         config: StoreConfig,
         has_room: Callable[[int], bool],
         *,
-        in_pages: bool,
         cache: ColumnCache | None = None,
     ) -> None:
         """intents: the rows of the block intents, with their commit timestamps.  has_room: as in `merge_steps`.
@@ -70,7 +69,7 @@ class BlockMerging:
         self._has_room = has_room
         own_cache = ColumnCache(CACHE_BYTES)
         blocks = WriterBlocks(Blocks(reader, cache or own_cache), own_cache)
-        limits = BlockLimits(max(config.fold_versions_min // 2, 1), config.fold_block_rows, in_pages)
+        limits = BlockLimits(max(config.fold_versions_min // 2, 1), config.fold_block_rows)
         self._steps = self._all_steps(blocks, intents, range_end, limits)
         self.grown_bytes = 0
         self.rows = 0

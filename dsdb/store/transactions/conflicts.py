@@ -108,7 +108,7 @@ class IntentClearer:
         A write does not wait here for a large transaction that is still running, because such a wait has no limit and may be part of a
         deadlock.  It gets LockNotAvailable, and its gateway waits with a locked read (rule 41).
         """
-        if met.is_write and not self._context.waits.has_older_nodes() and (running := await self.running(met, until)):
+        if met.is_write and (running := await self.running(met, until)):
             raise KvError(LockNotAvailable(running[0][0]))
         await self.push_and_resolve(replica, met, pusher, until)
 
@@ -131,8 +131,6 @@ class IntentClearer:
 
         is_paced: no statement waits for this.
         """
-        if pusher.wounds and not self._context.waits.has_older_nodes():
-            pusher = Pusher(pusher.start_ts, pusher.attempt)
         in_the_way = KvError(IntentInTheWay(met.intents[0][0]))
         is_cleared = False
         # The time may already be over, because the request may have met intents before and waited for latches since.

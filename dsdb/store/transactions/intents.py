@@ -348,7 +348,7 @@ def push(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -
 
 
 def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -> EndTxnCommand | RecordReply | Awaited:
-    """Push a PENDING attempt above a reader, or abort it: if its gateway is silent, or if the pusher is older and wounds (rule 30)."""
+    """Push a PENDING attempt above a reader, or abort it if its gateway is silent (rule 30)."""
     meta, context = request.meta, replica.context
     now, txn_state = context.clock.now(), replica.txn_state
     if not request.abort:
@@ -358,7 +358,7 @@ def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[Aw
         txn_state.push(meta.attempt, meta.first_ts, request.ts)
         return RecordReply(TxnStatus.PUSHED)
     is_silent = txn_state.is_silent(meta.attempt, now, context.config.lock_silence_s) or context.waits.is_orphaned(meta.attempt)
-    if is_silent or (request.pusher.wounds and request.pusher.rank < meta.rank):
+    if is_silent:
         return EndTxnCommand(replica.descriptor.generation, replica.lease_term, meta, None, None, ())
     return Awaited.GATEWAY if Awaited.GATEWAY in patience else RecordReply(TxnStatus.PENDING)
 

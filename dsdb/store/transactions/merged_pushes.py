@@ -18,8 +18,8 @@ from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
 from dsdb.store.transactions.txn_pusher import PushResult
 
-_Lane: TypeAlias = tuple[AttemptId, bool, bool]
-"""The attempt, whether to abort it, and whether the pusher may wound it.  Different kinds of pushes do not wait for each other."""
+_Lane: TypeAlias = tuple[AttemptId, bool]
+"""The attempt, and whether to abort it.  Different kinds of pushes do not wait for each other."""
 
 
 class _Push:
@@ -47,7 +47,7 @@ class MergedPushes:
 
     async def push(self, meta: TxnMeta, ts: Timestamp, *, abort: bool, pusher: Pusher) -> PushResult:
         """Find or decide the state of an attempt; see `TxnPusher.push`."""
-        lane = (meta.attempt, abort, abort and pusher.wounds and pusher.rank < meta.rank)
+        lane = (meta.attempt, abort)
         push_ts = ts
         while (push := self._under_way.get(lane)) is not None:
             waiter: Waiter[None] = Waiter()

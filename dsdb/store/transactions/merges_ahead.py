@@ -25,7 +25,6 @@ from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import ResolveItem
 from dsdb.storage.engine.port import Engine
 from dsdb.storage.errors import StorageError
-from dsdb.store.identity import ClusterFormat
 from dsdb.store.replica.state_machine import StateMachine
 from dsdb.store.store_config import StoreConfig
 from dsdb.store.transactions.block_merging import BlockMerging, to_merge
@@ -41,13 +40,12 @@ class _Merge:
         items: Sequence[ResolveItem],
         config: StoreConfig,
         has_room: Callable[[int], bool],
-        in_pages: bool,
     ) -> None:
         self.range_id = machine.descriptor.range_id
         self.inputs = _inputs(machine, items)
         intents = [(machine.provisional.rows_of(block), commit_ts) for block, commit_ts in to_merge(machine.provisional, items)]
         self.snapshot = engine.snapshot()
-        self.merging = BlockMerging(self.snapshot, intents, machine.descriptor.end_key, config, has_room, in_pages=in_pages)
+        self.merging = BlockMerging(self.snapshot, intents, machine.descriptor.end_key, config, has_room)
         self.is_computed = False
         self.ended = trio.Event()
 
@@ -60,10 +58,7 @@ def _inputs(machine: StateMachine, items: Sequence[ResolveItem]) -> object:
 class MergesAhead:
     """One for each store."""
 
-    def __init__(
-        self, engine: Engine, config: StoreConfig, pacer: Pacer, has_room: Callable[[int], bool], cluster_format: ClusterFormat
-    ) -> None:
-        self._format = cluster_format
+    def __init__(self, engine: Engine, config: StoreConfig, pacer: Pacer, has_room: Callable[[int], bool]) -> None:
         self._has_room = has_room
         self._engine = engine
         self._config = config
@@ -85,9 +80,8 @@ class MergesAhead:
             return None
         merge = self._merges.get(machine)
         if merge is None:
-            in_pages = self._format.can_write_pages()
             try:
-                merge = self._merges[machine] = _Merge(self._engine, machine, items, self._config, self._has_room, in_pages)
+                merge = self._merges[machine] = _Merge(self._engine, machine, items, self._config, self._has_room)
             except StorageError:
                 return None  # the Raft loop finds the damage too, and reports it
             self._send.send_nowait(merge)

@@ -8,7 +8,7 @@ directory.  Any other one lies among other rows, and counts as an intent on the 
 replica's data (`block_merging`).  Requests that meet either kind push, and resolve, "the intent at its first key".
 
 Invariants:
-- A key has at most one intent, single or in a block.  Only unpacking (`block_intents`) makes an exception.
+- A key has at most one intent, single or in a block.  Only an aborted transaction of dsdb 0.1 may have left both.
 - The span of an exclusive block intent has no version, tombstone, block, foreign intent or row of another block intent.  The leaseholder
   checks this under a latch over the span, and later writes there meet it.  Later writes of its own attempt end its exclusiveness.
 - All block intents of a loaded replica are in memory, with the keys of those that are not exclusive.

@@ -64,7 +64,7 @@ WAITED_SPANS_MAX = 32
 """Spans that stand for the keys of a commit in `wait_for_large`.  More would only slow the comparison."""
 
 HURRY: Method[AttemptId, None] = Method(12, "hurry", MethodKind.ONEWAY, AttemptId, None)
-"""Asks a gateway to clean up after an attempt now.  Nodes of the first release never wait with that, and ignore the message."""
+"""Asks a gateway to clean up after an attempt now."""
 
 
 class CleanupJob(msgspec.Struct, frozen=True):
@@ -83,8 +83,6 @@ class CleanupJob(msgspec.Struct, frozen=True):
     """Where a large transaction may have intents; replaces `keys`."""
     ended: Callable[[], None] | None = None
     """Called when the job has ended, with success or not."""
-    holds_locks: bool = False
-    """Others may queue for its locks, which the clean-up releases beside older nodes."""
 
     @property
     def is_small_commit(self) -> bool:
@@ -102,14 +100,9 @@ class TxnCleaner:
         counters: TxnCounters,
         tasks: BackgroundTasks | None = None,
         peers: Peers | None = None,
-        has_older_nodes: Callable[[], bool] = lambda: False,
-        can_commit_at_nodes: Callable[[], bool] = lambda: False,
     ) -> None:
         """peers: for asking other gateways to hurry."""
-        self.can_commit_at_nodes = can_commit_at_nodes
-        """Whether all nodes know rules 51 and 52."""
         self._peers = peers
-        self._has_older_nodes = has_older_nodes
         self._tasks = tasks or BackgroundTasks()
         self.pacer = self._tasks.pacer
         self._router = router
@@ -160,8 +153,7 @@ class TxnCleaner:
         """Clean up in the background.  Check `is_full` first."""
         if self._nursery is None:
             return
-        may_wait = job.is_small_commit and (not job.holds_locks or self.can_commit_at_nodes())
-        if not (may_wait and self._batches.offer(job.meta.attempt, job, self._router.clock.now())):
+        if not (job.is_small_commit and self._batches.offer(job.meta.attempt, job, self._router.clock.now())):
             self._start([job])
             return
         self._counters.finishes_batched += 1
@@ -200,7 +192,7 @@ class TxnCleaner:
 
     async def _run_in_background(self, jobs: Sequence[CleanupJob], wait_s: float) -> None:
         try:
-            await self._run(jobs, wait_s if self.can_commit_at_nodes() and all(job.is_small_commit for job in jobs) else None)
+            await self._run(jobs, wait_s if all(job.is_small_commit for job in jobs) else None)
         finally:
             self._running -= len(jobs)
 
@@ -271,16 +263,8 @@ class TxnCleaner:
         self._counters.finishes_failed += len(failures)
         for job, _ in left:
             if job.spans:
-                await self._resolve_spans(job)
+                await resolve_spans(self._router, self._oracle, job.meta.attempt, job.spans, job.commit_ts)
         return [job for job, _ in left]
-
-    async def _resolve_spans(self, job: CleanupJob) -> None:
-        resolve_all = partial(resolve_spans, self._router, self._oracle, job.meta.attempt, job.spans, job.commit_ts)
-        has_older_nodes = self._has_older_nodes()
-        if await resolve_all() and has_older_nodes:
-            # A node of dsdb 0.1 that runs out of time between block intents forgets the single intents of earlier spans.  Now no block
-            # intent is left.
-            await resolve_all()
 
     # ---- Removal ----
 
@@ -304,13 +288,13 @@ class TxnCleaner:
         attempts: dict[bytes, list[AttemptId]] = {}
         for anchor, attempt in records:
             attempts.setdefault(anchor, []).append(attempt)
-        sender, wait_s = Sender(self._router, self._oracle), CLEANUP_WAIT_S if self.can_commit_at_nodes() else None
+        sender = Sender(self._router, self._oracle)
         try:
             await sender.send_by_range(
                 sorted(attempts),
                 self._router.group_keys_by_range,
                 lambda desc, anchors: RemoveRecordsRequest(
-                    desc.range_id, tuple([attempt for anchor in anchors for attempt in attempts[anchor]]), wait_s
+                    desc.range_id, tuple([attempt for anchor in anchors for attempt in attempts[anchor]]), CLEANUP_WAIT_S
                 ),
                 items_max=RESOLVE_KEYS_MAX,
             )
@@ -365,13 +349,13 @@ async def resolve(sender: Sender, items: Sequence[ResolveItem], wait_s: float | 
 
 async def resolve_spans(
     router: Router, oracle: OracleClient, attempt: AttemptId, spans: Sequence[Span], commit_ts: Timestamp | None
-) -> bool:
+) -> None:
     """Resolve an attempt's intents in spans (disjoint, ascending), for transactions with too many keys to remember (rule 21).
 
-    Returns whether a range left work for another request.  There is no time limit as long as ranges answer.  Raises KvError.
+    There is no time limit as long as ranges answer.  Raises KvError.
     """
     rest = list(spans)
-    tries, was_cut = 0, False
+    tries = 0
     while rest:
         try:
             replies = await Sender(router, oracle).send_by_range(
@@ -390,5 +374,3 @@ async def resolve_spans(
             assert isinstance(reply, SpansReply)
             rest += reply.rest
         rest.sort()
-        was_cut = was_cut or bool(rest)
-    return was_cut

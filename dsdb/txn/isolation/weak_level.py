@@ -163,11 +163,9 @@ class WeakLevel:
                 self.checks.present.pop(key, None)
                 self.checks.add_keys((key,), Check(max(ts, check.low), check.sequence))
 
-    def after_flush(self, ts: Timestamp, *, may_be_unchecked: bool) -> None:
-        """Forget the checks of the buffered keys, which have intents now.  may_be_unchecked: older nodes may have laid them."""
+    def after_flush(self) -> None:
+        """Forget the checks of the buffered keys, which have intents now."""
         self.checks.remove(self._buffer.by_key)
-        if may_be_unchecked:
-            self.checks.add_keys(self._buffer.by_key, Check(ts, 0))
 
     def complete_checks(self) -> Checks:
         """Return all that the commit must check."""

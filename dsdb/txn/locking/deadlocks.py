@@ -9,7 +9,6 @@ Invariants:
 - A victim was in a deadlock.  Nodes answer at different times, so one round may show a cycle that never existed; but waits that are in
   both answers all existed between the two rounds.
 - The node of the wait that closes a cycle searches after that wait began, and again at intervals, in case a message was lost.
-- Nothing is sent beside older nodes.  Transactions wound each other then.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -68,7 +67,6 @@ class DeadlockDetector:
         peers: Peers,
         *,
         nodes: Callable[[], Iterable[NodeId]],
-        has_older_nodes: Callable[[], bool] = lambda: False,
         sessions: Callable[[], Iterable[tuple[Party, Party]]] = tuple,
     ) -> None:
         self._graph = graph
@@ -78,7 +76,6 @@ class DeadlockDetector:
         self._sessions = sessions
         self._has_new_waits = trio.Event()
         graph.on_wait = lambda: self._has_new_waits.set()
-        graph.has_older_nodes = has_older_nodes
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Search for deadlocks, until cancelled."""
@@ -101,7 +98,7 @@ class DeadlockDetector:
                 deadlocks = self._graph.deadlocks
 
     def _reachable_nodes(self) -> list[NodeId]:
-        others = [] if self._graph.has_older_nodes() else [node_id for node_id in self._nodes() if node_id != self._node_id]
+        others = [node_id for node_id in self._nodes() if node_id != self._node_id]
         for node_id in others:
             self._peers.connect_nowait(node_id)
         return [self._node_id, *[node_id for node_id in others if self._peers.is_connected(node_id)]]

@@ -45,10 +45,9 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.array_format import text_of_items
-from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type, stored_type
+from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, stored_type
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Datum
-from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 """Function of (row, parameters) that returns a datum."""
@@ -71,8 +70,6 @@ class StatementBinder:
             self.access.check_database(self.database)
         self.parameter_types = ParameterTypes(declared)
         self.parameter_count = parameter_count
-        self.upgrade_notes: list[str] = []
-        """For the user: columns that got other types, because an upgrade is not finished."""
         self._fixed_formats: Formats | None = None
         # It must not refer to the binder: such a cycle would keep this version of the catalogue until the next garbage collection.
         self.context = BindContext(
@@ -180,20 +177,7 @@ class StatementBinder:
     def type_named(self, node: exp.DataType) -> SqlType:
         """Return the type of a column's declaration.  Raises UndefinedObjectError, FeatureNotSupportedError."""
         type_ = type_from(node, self.context.find_type)
-        return type_ if type_.is_pseudo else self.column_type(type_)
-
-    def column_type(self, type_: SqlType) -> SqlType:
-        """Return the type of a column for values of a type.  Until an upgrade is finished, it is the one that older nodes would choose."""
-        if self.catalog.format >= FORMAT_OF_DEFINITIONS:
-            return stored_type(type_)
-        stored = stored_type(plain_type(type_))
-        if type_ != type_.shown and stored != type_:
-            note = (
-                f"type {type_.general_name} is stored as {stored.general_name}, because the upgrade is not finished: "
-                f"after SET CLUSTER SETTING version = {FORMAT_OF_DEFINITIONS}, change it by ALTER COLUMN ... TYPE"
-            )
-            self.upgrade_notes += [] if note in self.upgrade_notes else [note]
-        return stored
+        return type_ if type_.is_pseudo else stored_type(type_)
 
     def bind_scalar(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
         """Bind an expression.  If its type stays unknown, it is text."""
@@ -265,7 +249,7 @@ class StatementBinder:
 
     def bind_stored_rows(self, node: exp.Expr) -> WholeQuery:
         """Bind a query whose rows go into a table, so that objects keep their oids."""
-        return self.bind_query(KEEPS_OIDS.put(copy_of(node)) if self.catalog.format >= FORMAT_OF_DEFINITIONS else node)
+        return self.bind_query(KEEPS_OIDS.put(copy_of(node)))
 
     def bind_writing(self, statement: ParsedStatement) -> WholeQuery:
         """Bind a statement that changes rows."""

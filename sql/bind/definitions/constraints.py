@@ -60,7 +60,6 @@ from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, Fore
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import SqlType, TypeName
-from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 
 def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
@@ -187,8 +186,8 @@ def ready_for_key(table: TableDescriptor, name: str, columns: Sequence[int]) -> 
 def _with_check(table: TableDescriptor, new: Check, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
     named = sorted({part.name for part in find_all(new.condition, exp.Column)})
     name = new.name or _row_constraint_name(table, named if len(named) == 1 else [], "check", catalog)
-    is_no_inherit = new.is_no_inherit and catalog.format >= FORMAT_OF_DEFINITIONS
-    check = CheckDescriptor(name=name, expression=stored_expression(new.condition, Use.CHECK, table, binder), is_no_inherit=is_no_inherit)
+    expression = stored_expression(new.condition, Use.CHECK, table, binder)
+    check = CheckDescriptor(name=name, expression=expression, is_no_inherit=new.is_no_inherit)
     return msgspec.structs.replace(table, checks=(*table.checks, check))
 
 

@@ -29,7 +29,6 @@ from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find, find_all, walk
 from dsdb.sql.types.sql_type import TEXT, SqlType
-from dsdb.storage.formats import FORMAT_OF_TYPE_IDS
 
 _NOT_IMMUTABLE = {
     Use.GENERATED: "generation expression is not immutable",
@@ -66,7 +65,7 @@ def text_to_store(
     now = binder.session.now if binder.session.settings["check_immutability"] == "on" else None
     with binder.formats():
         tree = resolved(tree, bind, binder.names, now, is_query=is_query, keeps_qualifiers=keeps_qualifiers)
-    return stored_text(tree, binder.names, has_ids=binder.catalog.format >= FORMAT_OF_TYPE_IDS, is_query=is_query)
+    return stored_text(tree, is_query=is_query)
 
 
 def stored_expression(

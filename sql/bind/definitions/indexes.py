@@ -40,7 +40,6 @@ from dsdb.sql.table.key_buckets import BUCKETS_MAX
 from dsdb.sql.types.collation import DEFAULT_NAME
 from dsdb.sql.types.key_forms import compare_alike
 from dsdb.sql.types.sql_type import SqlType
-from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 BUCKETS_DEFAULT = 8
 """Buckets of USING HASH without a number."""
@@ -117,14 +116,14 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
     def _with_classes(self, index: IndexDescriptor, table: TableDescriptor, binder: StatementBinder) -> IndexDescriptor:
         """Return an index with its operator classes, and with the other clauses that it only keeps for clients."""
         types, options = key_types(table, index), tuple(map(_class_options, self.keys))
-        keeps_all, names = binder.catalog.format >= FORMAT_OF_DEFINITIONS, [key.operator_class for key in self.keys]
+        names = [key.operator_class for key in self.keys]
         if self.method == _BRIN:
             # Released versions made a B-tree of any such statement, also of one that PostgreSQL refuses.
             is_plain = not (index.unique or index.stored or index.other_nulls or any(key.is_descending for key in self.keys))
             has_classes = all(
                 has_brin_class(type_) and (not name or (_BRIN, name) in OPERATOR_CLASSES) for name, type_ in zip(names, types)
             )
-            if keeps_all and is_plain and has_classes:
+            if is_plain and has_classes:
                 index = msgspec.structs.replace(index, is_brin=True)
             else:
                 names, options = [re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", name) for name in names], ()
@@ -134,8 +133,8 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(
             index,
             operator_classes=classes if any(classes) else (),
-            class_options=options if keeps_all and any(options) else (),
-            collations=collations if keeps_all and any(collations) else (),
+            class_options=options if any(options) else (),
+            collations=collations if any(collations) else (),
         )
 
 

@@ -2,8 +2,7 @@
 
     CHECK (m <> 'ok')    ─▶    m <> '8589934592'::pg_enum."57"
 
-Released versions stored such texts, and so does this version until the catalogue has FORMAT_OF_TYPE_IDS.  They stay valid as long as no
-type, label or schema is renamed.
+Released versions stored such texts.  They stay valid as long as no type, label or schema is renamed.
 
 Invariants:
 - A migrated text means what it meant.  Only its enums change: nobody knows in which time zone its other literals were written.
@@ -122,7 +121,7 @@ def _migrated(stored: StoredText, table: TableDescriptor, binder: StatementBinde
     tree = resolved(*_tree_and_binding(stored, table, binder), binder.names, 0, only_enums=True)
     if not used_types(tree):
         return text
-    new = stored_text(tree, binder.names, has_ids=True, is_query=use is Use.QUERY)
+    new = stored_text(tree, is_query=use is Use.QUERY)
     if _tables(new, use) != _tables(text, use):
         # References go by the order of the text, in which the printer puts OFFSET before LIMIT.
         raise DependentObjectsError(f'cannot rename: "{table.name}" depends on the name', hint="Create the view or policy anew.")

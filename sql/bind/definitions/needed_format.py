@@ -23,20 +23,12 @@ from dsdb.sql.catalog.catalog import Catalog, Changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.policies import POLICY_ROW, PolicyDescriptor
+from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.released.catalog_format import new_descriptors
-from dsdb.sql.catalog.released.later_relations import FIRST_CALLABLE, LATER_RELATIONS
 from dsdb.sql.catalog.stored.texts import Use, texts_of
-from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES
-from dsdb.sql.catalog.virtual.system_tables import RANGE_NOTE_COLUMNS, SYSTEM_SCHEMA, VIRTUAL_SCHEMAS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import TYPE_CODES
-from dsdb.sql.functions.json.path_parser import parse_path
-from dsdb.sql.parse.trees import find_all, walk
-from dsdb.sql.types.sql_type import BIT
-from dsdb.storage.formats import FORMAT_OF_COLLATIONS
-
-_FIRST_COLLATIONS = frozenset({"C", "POSIX", "default", "ucs_basic"})
+from dsdb.sql.parse.trees import walk
 
 
 def format_of_texts(session_in: Callable[[str], Session], catalog: Catalog, changes: Changes) -> int:
@@ -78,33 +70,9 @@ def _of_domain(domain: DomainDescriptor, binder: StatementBinder) -> Iterator[tu
 
 
 def _since(node: exp.Expr) -> int:
-    """Return the first version with the type, collation or virtual table that a parsed node names, or with its syntax."""
-    if _is_new_syntax(node):
-        return 4
-    if isinstance(node, exp.Literal) and node.is_string and "$" in node.this:
-        # A JSON path is a text, which may reach its function through casts and other calls.
-        with suppress(SqlError):
-            return parse_path(node.this).since
+    """Return the first version with the type that a parsed node names."""
     if isinstance(node, exp.DataType) and (type_ := type_of_name(node)) is not None:
-        return 4 if type_ == BIT else type_.name.since
+        return type_.name.since
     if isinstance(node, exp.Anonymous) and node.name in TYPE_CODES:
         return TYPE_CODES[node.name].since
-    return FORMAT_OF_COLLATIONS if isinstance(node, exp.Collate) and node.expression.name not in _FIRST_COLLATIONS else 1
-
-
-def _is_new_syntax(node: exp.Expr) -> bool:
-    """Tell whether version 3 refuses the stored text of a node."""
-    match node:
-        case exp.WindowSpec():
-            return isinstance(node.args.get("start"), exp.Cast) or isinstance(node.args.get("end"), exp.Cast)
-        case exp.RegexpLike() | exp.RegexpILike():
-            return isinstance(node.expression, exp.All)
-        case exp.Table() if (node.db, node.name) == (SYSTEM_SCHEMA, "ranges"):
-            return any(column.name in dict(RANGE_NOTE_COLUMNS) for column in find_all(node.root(), exp.Column))
-        case exp.Table():
-            return node.db in ("", *VIRTUAL_SCHEMAS) and node.name in LATER_RELATIONS
-        case exp.Anonymous():
-            return node.name in CALLABLE_TABLES and node.name not in FIRST_CALLABLE
-        case exp.Column():
-            return node.table == POLICY_ROW or (node.name == "if" and not node.table and not node.this.quoted)
-    return False
+    return 1

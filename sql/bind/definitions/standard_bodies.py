@@ -107,7 +107,7 @@ class _Body:
             for part in filter(None, [*(conflict.args.get("conflict_keys") or ()), conflict.args.get("index_predicate")]):
                 for column in find_all(part, exp.Column):
                     column.set("table", None)
-        text = stored_text(tree, names, has_ids=True, is_query=True)
+        text = stored_text(tree, is_query=True)
         tree = parse_query(text)
         resolve_types(tree, stored_types(None, names))
         mark_stored_calls(tree)

@@ -26,7 +26,7 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.notes import Notes, noting
-from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, put_type_names, resolve_types
+from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, resolve_types
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.bind.stored.routine_names import put_operator_id, put_routine_id
@@ -130,13 +130,10 @@ def resolved(
     return found
 
 
-def stored_text(tree: exp.Expr, names: Names, *, has_ids: bool, is_query: bool = False) -> str:
-    """Print a resolved tree to be stored.  has_ids: False while nodes may run that only read names.  Raises FeatureNotSupportedError."""
+def stored_text(tree: exp.Expr, *, is_query: bool = False) -> str:
+    """Print a resolved tree to be stored.  Raises FeatureNotSupportedError."""
     tree = copy_of(tree)
-    if has_ids:
-        put_ids(tree)
-    else:
-        put_type_names(tree, without_path(names))
+    put_ids(tree)
     return exact_text(tree, is_query=is_query)
 
 

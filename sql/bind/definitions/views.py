@@ -56,7 +56,7 @@ def read_view(statement: CreateViewStatement, binder: StatementBinder) -> ViewDe
             raise DuplicateColumnError(f'column "{name}" specified more than once')
         check_storable(name, stored_type(bound.columns[place].type))
     columns = [
-        ColumnDescriptor(column_id=number, name=name, type=binder.database.keyed(binder.column_type(found.declared_type)))
+        ColumnDescriptor(column_id=number, name=name, type=binder.database.keyed(stored_type(found.declared_type)))
         for number, (name, found) in enumerate(zip(names, stored.bound.columns), start=1)
     ]
     return ViewDefinition(columns=tuple(columns), query=stored.text, references=stored.references)

@@ -13,13 +13,12 @@ from typing import NamedTuple, Protocol
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import TESTED, type_of
+from dsdb.sql.bind.bound import TESTED
 from dsdb.sql.bind.bound import column as column_node
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
-from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest
@@ -49,7 +48,6 @@ from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
-from dsdb.storage.formats import FORMAT_OF_SHAPES
 
 SHOWN_CHARS_MAX = 64
 """Characters of each value of a failing row in errors."""
@@ -225,10 +223,6 @@ class RowRules:
             if column.type.has_domain and not column.hidden and (assigned is None or at in assigned or column.generated is not None)
             if (test := bind_test(column.type, binder)) is not None
         ]
-        if binder.catalog.format < FORMAT_OF_SHAPES:
-            arrays = [column_node(names[at], each.type.base, nullable=True) for at, each in enumerate(table.columns)]
-            tests = [make_call("REQUIRE_FLAT", [array], None) for array in arrays if type_of(array).is_array]
-            domains += [Rule(test, binder.compile(test, target.columns)) for test in tests]
         self._domains = tuple([rule.compiled for rule in domains])
         self._table = table
         self._shown = _readable(table, binder)

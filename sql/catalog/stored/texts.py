@@ -136,7 +136,7 @@ def routine_ids_in(text: str) -> set[int]:
 
 
 def type_ids_in(text: str) -> set[int]:
-    """Return the ids that stand for the names of types and collations in a stored text.  Such a text needs FORMAT_OF_TYPE_IDS."""
+    """Return the ids that stand for the names of types and collations in a stored text."""
     return {int(match["type"]) for match in _ID.finditer(text) if match["type"] and not match["routine"]} if "pg_" in text else set()
 
 

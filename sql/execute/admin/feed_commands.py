@@ -74,7 +74,6 @@ class FeedPlan:
             feed = _configured(await self._new_feed(statement, execution), statement.place, statement.options)
             if known is not None:
                 raise DuplicateObjectError(f'changefeed "{statement.name}" already exists')
-            await execution.services.catalogs.check_versions("changefeeds are", format=2)
             return Result("CREATE CHANGEFEED", row_count=None, notices=await _store(feed, None, execution))
         if known is None:
             if isinstance(statement, DropFeedStatement) and statement.if_exists:
@@ -104,10 +103,6 @@ class FeedPlan:
 
 async def _store(feed: ChangeFeed, before: ChangeFeed | None, execution: Execution) -> tuple[Notice, ...]:
     """Write the row of a feed, and return warnings."""
-    if feed.request_bytes or feed.omits_large_rows or feed.resolved_key:
-        await execution.services.catalogs.check_versions("the options request_bytes, large_rows and resolved_key are", format=3)
-    if feed.sends_tombstones:
-        await execution.services.catalogs.check_versions("the option tombstones is", format=4)
     warnings = await directory_warnings(feed, before, execution) if feed.format in FILE_FORMATS else ()
     put_feed(execution.txn, feed)
     return warnings

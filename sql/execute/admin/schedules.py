@@ -92,9 +92,6 @@ class SchedulePlan:
         if execution.services.backups is None:
             raise FeatureNotSupportedError("this node cannot make backups")
         await execution.services.backups.check_place(statement.backup, execution)
-        await execution.services.catalogs.check_versions("schedules are", format=2)
-        if statement.backup.is_cluster:
-            await execution.services.catalogs.check_versions("schedules for the whole cluster are", format=3)
         now = datetime.fromtimestamp(execution.services.now() / 1_000_000, UTC)
         schedule = BackupSchedule(
             name=statement.name,

@@ -89,7 +89,6 @@ class _Command:
         check_creation(options)
         connects = is_on(options, "connect")
         creates_slot, copies = is_on(options, "create_slot", default=connects), is_on(options, "copy_data", default=connects)
-        await self._services.catalogs.check_versions("subscriptions are", format=4)
         await self._check_free(self._services.begin(), statement.name)
         row = Subscription(
             subscription_id=await self._services.catalogs.take_id(),
@@ -135,7 +134,6 @@ class _Command:
             put_origin(txn, row.subscription_id, origin)
             await self._commit(txn)
 
-        await self._services.catalogs.raise_format("subscriptions are", 4)
         await retried(insert)
 
     async def alter(self) -> None:

@@ -46,7 +46,7 @@ class CatalogSource(Protocol):
     async def wait_for_promised(self) -> None:
         """Wait, for a moment at most, until this node knows the outcome of a change that it has made a promise to."""
 
-    async def can_get_promises(self) -> bool:
+    def can_get_promises(self) -> bool:
         """Tell whether a change at once has a chance."""
 
     async def has_expired(self, catalog: Catalog) -> bool:

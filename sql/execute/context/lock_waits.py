@@ -40,13 +40,10 @@ class LockTimer:
 async def ask_for(wanted: Sequence[Lock], session: SessionState, services: Services, *, may_wait: bool = True) -> list[OwnClaim]:
     """Return the session's claims for some locks, once each is granted, refused, or in its queue.
 
-    Raises FeatureNotSupportedError beside older nodes, OutOfMemoryError, LockLostError, CannotConnectNowError, PortError.
+    Raises OutOfMemoryError, LockLostError, CannotConnectNowError, PortError.
     """
     locks, keeper = session.locks, services.locks
     locks.check()
-    if not keeper.has_lease:
-        # An older leader of the system range would never remove the locks of a dead node.
-        await services.catalogs.check_versions("advisory locks and LOCK TABLE are", format=3)
     claims = [locks.claim(lock, keeper, may_wait=may_wait) for lock in wanted]
     if new := [claim.lock for claim in claims if not claim.is_granted]:
         # ACCESS SHARE is what a read takes anyway, so it keeps the snapshot.  pg_dump relies on that.

@@ -7,7 +7,6 @@ from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.ports.notifications import CHANNEL_BYTES_MAX, PAYLOAD_BYTES_MAX, Channel, ListenChange, Notification
 
-_FEATURE = "LISTEN and NOTIFY are"
 _NAME_TOO_LONG = "42622"
 
 
@@ -28,7 +27,7 @@ class ChannelPlan:
             await notify(execution, self._name, self._payload)
         else:
             if self._verb == "LISTEN":
-                await _check_may_listen(execution)
+                _check_may_listen(execution)
             channel = None if self._name is None else _channel(execution, self._name)
             execution.txn.defer(ListenChange(channel, is_listening=self._verb == "LISTEN"))
         return Result(self._verb, notices=self._notices)
@@ -46,8 +45,6 @@ async def notify(execution: Execution, name: str | None, payload: str | None) ->
             detail=f"A payload has at most {PAYLOAD_BYTES_MAX} bytes.",
             hint="Put the data into a table, and send the key of its row.",
         )
-    if execution.txn.channel_commands is None:
-        await execution.services.catalogs.check_versions(_FEATURE, format=3)
     execution.txn.defer(Notification(_channel(execution, name), payload or "", execution.session.pid))
     return ""
 
@@ -58,13 +55,12 @@ def queue_usage(execution: Execution) -> float:
     return max(services.sent_notifications_share(), services.listeners.queued_bytes / QUEUE_BYTES_MAX)
 
 
-async def _check_may_listen(execution: Execution) -> None:
+def _check_may_listen(execution: Execution) -> None:
     if execution.session.listener.disconnect is None:
         raise FeatureNotSupportedError(
             "LISTEN is not supported for this client, which cannot receive notifications",
             hint="Use the newest version of dsdb's driver, or a client for PostgreSQL.",
         )
-    await execution.services.catalogs.check_versions(_FEATURE, format=3)
 
 
 def _channel(execution: Execution, name: str) -> Channel:

@@ -61,7 +61,6 @@ TRIES = 20
 """Attempts to write the row of a slot while others write it."""
 SILENT_MS = int(RENEW_S * 1000) + 1_000
 """Time since the last renewal of a node's locks after which its slots may be taken away."""
-FORMAT_OF_SLOTS = 4
 _NAME_CHARS_MAX = 63
 
 
@@ -130,16 +129,11 @@ class Slots:
         self._services, self._session = services, session
         self.database_id = current_database(catalog, session).database_id
 
-    async def prepare(self, name: str, plugin: str) -> None:
-        """Check a new slot, and keep out older nodes, which would remove the versions that it needs.  The caller holds no catalogue."""
+    async def create(self, name: str, plugin: str, *, is_temporary: bool, is_two_phase: bool, exports: bool = False) -> Slot:
+        """Create a slot that gets all transactions after a snapshot of this moment.  exports: other sessions may import that."""
         _check_name(name)
         if plugin != PLUGIN:
             raise FeatureNotSupportedError(f'output plugin "{plugin}" is not supported', hint=f"dsdb has {PLUGIN}.")
-        await self._services.catalogs.raise_format("replication slots are", FORMAT_OF_SLOTS)
-
-    async def create(self, name: str, plugin: str, *, is_temporary: bool, is_two_phase: bool, exports: bool = False) -> Slot:
-        """Create a slot that gets all transactions after a snapshot of this moment.  exports: other sessions may import that."""
-        await self.prepare(name, plugin)
         is_own, duplicate = self._is_own(name), DuplicateObjectError(f'replication slot "{name}" already exists')
 
         async def write(txn: Transaction) -> Slot:
@@ -306,8 +300,6 @@ def _slots(execution: Execution) -> Slots:
 
 
 async def _create(execution: Execution, name: str, plugin: str, is_temporary: bool = False, is_two_phase: bool = False) -> str:
-    if execution.catalog.format < FORMAT_OF_SLOTS:
-        await execution.wait_without_catalog(_slots(execution).prepare(name, plugin))
     slot = await _slots(execution).create(name, plugin, is_temporary=is_temporary, is_two_phase=is_two_phase)
     return _row([name, lsn_text(slot.position)])
 

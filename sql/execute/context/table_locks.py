@@ -187,7 +187,6 @@ async def _watches(locks: Sequence[Lock], services: Services, likely_next: Calla
 
     watches = sufficient(services.watches.by_table)
     if len(watches) < len(wanted):
-        await services.catalogs.check_versions("LOCK TABLE is", format=3)
         try:
             watches = await services.catalogs.change(edit)
         except UnknownOutcomeError as error:

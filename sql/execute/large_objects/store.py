@@ -31,7 +31,6 @@ from dsdb.sql.execute.schema.change_locks import add_to_draft
 from dsdb.sql.ports.transactions import DeadlineExceededError, Transaction
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import OID, TEXT, array_of
-from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 from dsdb.storage.keys import Span
 
 SCANNED_ROWS = 1_000
@@ -216,15 +215,12 @@ class Store:
         execution = self._execution
         if self.table(names[0]) is not None:
             return
-        if execution.catalog.format < FORMAT_OF_DEFINITIONS:
-            await execution.services.catalogs.check_versions("large objects are", FORMAT_OF_DEFINITIONS)
         await ADVISORY_FUNCTIONS["pg_advisory_xact_lock"](execution, *_CREATION_LOCK)
         if large_objects.stored_table(await present_catalog(execution), self._database_id, names[0]) is not None:
             raise DeadlineExceededError("another transaction has stored the first large object of the database")
 
         async def add_tables(inner: Execution) -> None:
             editor = CatalogEditor(inner.catalog, inner.services.catalogs.take_id)
-            editor.least_format = FORMAT_OF_DEFINITIONS
             if (schema := inner.catalog.schema(self._database_id, SCHEMA)) is None:
                 schema = SchemaDescriptor(schema_id=await editor.new_id(), database_id=self._database_id, name=SCHEMA)
                 editor.add_schema(schema)

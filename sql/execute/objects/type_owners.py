@@ -2,7 +2,7 @@
 
 Invariants:
 - Only its owner alters a type.  The owner of its schema may also drop it.
-- A type that was created before the catalogue had FORMAT_OF_TYPE_OWNERS has no owner until OWNER TO gives it one.  Every role with CREATE
+- A type that was created in a cluster of version 1 or 2 has no owner until OWNER TO gives it one.  Every role with CREATE
   on schema `public` may alter and drop it, as in the versions that created it.
 """
 

@@ -2,7 +2,7 @@
 
 Invariants:
 - Types share their names with tables and views, whose rows are types too.
-- An enum that was created before the catalogue had FORMAT_OF_TYPE_OWNERS has no owner (`roles.type_owners`).
+- An enum that was created in a cluster of version 1 or 2 has no owner (`roles.type_owners`).
 """
 
 from collections.abc import Iterable, Iterator
@@ -29,7 +29,6 @@ from dsdb.sql.execute.objects.type_owners import TYPE_FIELDS, check_may_drop_typ
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.enum_labels import EnumLabels
-from dsdb.storage.formats import FORMAT_OF_TYPE_OWNERS
 
 _replace = msgspec.structs.replace
 
@@ -143,9 +142,7 @@ class Enum(UserType):
             entries["type_comments"] = (text := fields.pop("comment")) and TypeComment(number, text)
         if "grants" in fields:
             grants = fields.pop("grants")
-            # Released versions accept a GRANT, which adds nothing to the right of PUBLIC, and cannot store it.
-            is_needless = editor.catalog.format < FORMAT_OF_TYPE_OWNERS and set(TYPE_GRANTS) <= set(grants)
-            entries["type_grants"] = None if grants == TYPE_GRANTS or is_needless else TypeGrants(number, grants)
+            entries["type_grants"] = None if grants == TYPE_GRANTS else TypeGrants(number, grants)
         self._put(editor, entries | ({"types": _replace(self.labels, **fields)} if fields else {}))
 
     def remove(self, editor: CatalogEditor) -> None:

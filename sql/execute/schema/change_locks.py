@@ -32,7 +32,7 @@ from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.temporary import has_temporary
-from dsdb.sql.errors import FeatureNotSupportedError, SerializationError
+from dsdb.sql.errors import SerializationError
 from dsdb.sql.execute.context.lock_waits import LockTimer
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.context.table_locks import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
@@ -58,13 +58,13 @@ async def lock_named(named: Sequence[Lock], execution: Execution) -> None:
     tables = [(lock, table) for lock in named if (table := execution.catalog.table_by_id(lock.target.number)) is not None]
     tables = [(lock, table) for lock, table in tables if not is_private(table, execution)]
     if (exclusion := execution.exclusion) is not None:
-        if await _takes_locks(execution):
+        if _takes_locks(execution):
             exclude([_explicit_lock(lock, table) for lock, table in tables], exclusion)
         exclusion.modes |= {table.table_id: exclusion.modes.get(table.table_id, 0) for lock, table in tables if lock.mode >= LockMode.SHARE}
         return
     if not tables or not execution.session.locks.pid:
         return
-    if not await _takes_locks(execution):
+    if not _takes_locks(execution):
         with trio.move_on_after(RUNNING_WAIT_S):
             strong = [table_lock(table, LockMode.SHARE) for lock, table in tables if lock.mode >= LockMode.SHARE]
             await execution.wait_for_claim(wait_for_holders(strong, execution, _running_statement))
@@ -207,18 +207,11 @@ def _running_statement(held: SessionLock) -> int:
     return held.statement_began
 
 
-async def _takes_locks(execution: Execution) -> bool:
+def _takes_locks(execution: Execution) -> bool:
     """Tell whether a statement's schema changes take explicit locks.  Those of a job do not, because its client's statement has them."""
     session = execution.session
     mode = None if session.transaction is None else session.transaction.is_postgres_mode
-    if not session.locks.pid or not (session.settings.is_postgres_mode if mode is None else mode):
-        return False
-    if execution.catalog.format < 3:
-        try:
-            await execution.services.catalogs.check_versions("table locks are", format=3)
-        except FeatureNotSupportedError:
-            return False
-    return True
+    return bool(session.locks.pid) and (session.settings.is_postgres_mode if mode is None else mode)
 
 
 async def _read_after_locks(execution: Execution) -> None:
@@ -245,7 +238,7 @@ def _has_writers(table: TableDescriptor) -> bool:
 
 async def _lacking(changes: Changes, execution: Execution) -> list[Lock]:
     """Return the locks that a session must still take for some changes."""
-    if not changes or not await _takes_locks(execution):
+    if not changes or not _takes_locks(execution):
         return []
     drafted = {} if execution.draft is None else execution.draft.changes
     created = {number for (_, number), (old, _) in (*drafted.items(), *changes.items()) if old is None}

@@ -40,9 +40,6 @@ class IssuerRoute(Protocol):
     issuer: SequenceIssuer
     """That of this node, which serves only while the node holds the lease."""
 
-    def has_older_nodes(self) -> bool:
-        """Tell whether nodes of dsdb 0.1, which know no issuer, are in the cluster."""
-
     async def ask(self, request: SequenceRequest) -> Position:
         """Send a request to the issuer, once.  Raises as `SequenceIssuer.serve` does; AmbiguousCommitError if the answer is lost."""
 
@@ -90,8 +87,7 @@ class Sequences:
         if not count:
             return []
         counting = counting_of(sequence)
-        # Beside nodes of dsdb 0.1 each request costs a transaction, and no order is possible.  So their SERIALs keep their blocks.
-        if sequence.cache > 1 and (sequence.asked_cache > 1 or self._route.has_older_nodes()):
+        if sequence.cache > 1 and sequence.asked_cache > 1:
             values = await self._take_cached(sequence, counting, count)
         else:
             position = self._route.issuer.take_nowait(counting, count) or await self._take(sequence, counting, count)
@@ -190,7 +186,7 @@ class Sequences:
         route, tries, give_up_at = self._route, 0, trio.current_time() + PATIENCE_S
         while True:
             try:
-                return await (route.issuer.serve(request, is_shared=True) if route.has_older_nodes() else route.ask(request))
+                return await route.ask(request)
             except (NotIssuerError, TransactionRetryError, AmbiguousCommitError, RangeUnavailableError) as error:
                 # A repeated take leaves a gap at worst.  A repeated setval could hand out the values since the first one again.
                 if isinstance(error, AmbiguousCommitError) and isinstance(request, SetRequest):

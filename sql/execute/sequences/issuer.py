@@ -9,8 +9,6 @@ Invariants (rule 42):
 - A transaction checks the lease after it has read the mark.  So it conflicts with every transaction of a later issuer that commits first.
 - A transaction continues at a reservation's position, and so may lower the mark, only if the mark still names that reservation.
 
-Beside nodes of dsdb 0.1 no values are reserved, and each node runs these transactions itself, as those do.
-
 Not here: how requests reach the issuer (`client`), and the stored rows (`catalog.sequence_rows`).
 """
 
@@ -107,37 +105,37 @@ class SequenceIssuer:
         held.left -= count
         return position
 
-    async def serve(self, request: SequenceRequest, *, is_shared: bool = False) -> Position:
-        """Serve a request.  is_shared: nodes of dsdb 0.1 write the mark too, so no lease is needed and nothing is reserved.
+    async def serve(self, request: SequenceRequest) -> Position:
+        """Serve a request.
 
         Raises NotIssuerError, the errors of a transaction.  After AmbiguousCommitError values may be lost, or setval may have acted.
         """
-        if not is_shared and self._lease_term() is None:
+        if self._lease_term() is None:
             raise NotIssuerError(NO_LEASE)
         if isinstance(request, PeekRequest):
             return self._position(request.counting, request.mark)
-        async with self._alone(request.counting.sequence_id, needs_lease=not is_shared):
+        async with self._alone(request.counting.sequence_id, needs_lease=True):
             # The transaction that this request has waited for may have reserved enough.
-            if isinstance(request, TakeRequest) and not is_shared and (position := self.take_nowait(request.counting, request.count)):
+            if isinstance(request, TakeRequest) and (position := self.take_nowait(request.counting, request.count)):
                 return position
-            return await self._move_mark(request, is_shared)
+            return await self._move_mark(request)
 
-    async def _move_mark(self, request: TakeRequest | SetRequest, is_shared: bool) -> Position:
+    async def _move_mark(self, request: TakeRequest | SetRequest) -> Position:
         counting, txn = request.counting, self._begin()
         held = self._close(counting.sequence_id)
         mark = counting.mark(await read_mark(txn, counting.sequence_id))
-        term = None if is_shared else self._lease_term()
-        if term is None and not is_shared:
+        term = self._lease_term()
+        if term is None:
             raise NotIssuerError(NO_LEASE)
         before, count = (request.position, 0) if isinstance(request, SetRequest) else (self._position(counting, mark), request.count)
         position, ahead = counting.after(before, count), _ahead_after(held)
         # A reservation never wraps around, so that a crash does not make a cyclic sequence repeat its values early.
-        left = 0 if term is None or not count or self._is_stopping else min(ahead, counting.room(position))
+        left = 0 if not count or self._is_stopping else min(ahead, counting.room(position))
         reservation_id = txn.describe().attempt if left else b""
         write_mark(txn, counting.sequence_id, counting.increment, Mark(counting.after(position, left), reservation_id))
         await txn.commit()
         self._reservations.pop(counting.sequence_id, None)
-        if term is not None and left:
+        if left:
             if len(self._reservations) >= RESERVATIONS_MAX:
                 del self._reservations[next(iter(self._reservations))]
             made = _Reservation(reservation_id, counting, position, left, term, ahead, trio.current_time())

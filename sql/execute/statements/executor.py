@@ -189,7 +189,7 @@ class StatementExecutor:
             # Each run needs its own commit, which empties temporary tables.
             session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
-        if may_run_at_once(statement) and await self._services.catalogs.can_get_promises():
+        if may_run_at_once(statement) and self._services.catalogs.can_get_promises():
             result = await run_at_once(self._transactions, session, statement, parameters)
             if result is not None:
                 return result

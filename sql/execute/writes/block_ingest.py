@@ -20,8 +20,6 @@ from functools import partial
 from pathlib import Path
 from typing import TypeAlias, TypeVar
 
-import numpy as np
-import numpy.typing as npt
 import pyarrow as pa
 import trio
 
@@ -193,9 +191,7 @@ class BlockIngest:
             # Flush earlier writes, so that the ranges find duplicates of them.  In the buffer, a new write would replace an old one.
             await self._flush()
             self._is_begun = True
-        writer = self._block_writer
-        is_possible = writer is not None and (writer.can_change or (not self._deletes and ordered.are_all(RowAction.INSERT)))
-        if not is_possible or _are_few(len(ordered.keys), size):
+        if self._block_writer is None or _are_few(len(ordered.keys), size):
             await self.wait_for_blocks()
             await self._singles(ordered)
             return
@@ -221,7 +217,7 @@ class BlockIngest:
     async def _write_block(self, writer: BlockWriter, part: Ordered, *, task_status: trio.TaskStatus[None]) -> None:
         task_status.started()
         try:
-            if len(places := await _lay(writer, part)):
+            if len(places := await writer.change(part.keys, () if part.are_all(RowAction.DELETE) else part.columns, part.actions)):
                 self._left_out.append(part.take(places))
         except (SqlError, PortError) as error:
             self._failure = self._failure or error
@@ -247,12 +243,3 @@ class BlockIngest:
 
 def _are_few(rows: int, size: int) -> bool:
     return rows < bulk_limits.BLOCK_ROWS_MIN and size < bulk_limits.BLOCK_BYTES_MIN
-
-
-async def _lay(writer: BlockWriter, part: Ordered) -> npt.NDArray[np.int64]:
-    """Write rows as a block.  Return the places of those that were left out."""
-    if writer.can_change:
-        return await writer.change(part.keys, () if part.are_all(RowAction.DELETE) else part.columns, part.actions)
-    # Nodes of dsdb 0.1 only take new rows in an empty span.
-    missed = await writer.write(part.keys, part.columns)
-    return np.concatenate([np.arange(begin, end) for begin, end in [(0, 0), *sorted(missed)]])

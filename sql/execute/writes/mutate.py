@@ -133,7 +133,7 @@ class _Mutation:
         found, columns = await self._source.read(writing.run), self._source.columns
         # New rows that are tuples already can go with the commit, where blocks would need requests of their own.
         is_many = len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and (isinstance(found, pa.Table) or not self._only_inserts)
-        if is_many and self._has_columns and writing.may_use_columns():
+        if is_many and self._has_columns and not writing.is_disturbed:
             if not isinstance(found, pa.Table):
                 found = await table_of(Result("", columns=columns, rows=list(found)), writing.run.execution)
             conflict = self._conflict

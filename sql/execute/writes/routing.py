@@ -189,7 +189,7 @@ class Route(ColumnStep):
         is_many = rows.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX or rows.nbytes > bulk_limits.BLOCK_BYTES_MIN
         if leaf is not None and is_many and all(each.has_columns for each in leaf.steps(self._number, self._command)):
             part, own = leaf.part_of(writing), leaf.compiled.write.target.rows
-            if part.may_use_columns():
+            if not part.is_disturbed:
                 async with part.by_columns(deletes=self._command == DELETE):
                     for batch in batches_of(rows):
                         olds = table_batch(own, leaf.row_of(batch.columns)) if has_olds else None

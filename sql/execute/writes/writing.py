@@ -159,11 +159,6 @@ class Writing(msgspec.Struct, eq=False):
             seen = set() if reads_first else self._added_keys
             await writer.insert(inserted, statement, seen, reads_first=reads_first, known=() if is_disturbed else known)
 
-    def may_use_columns(self) -> bool:
-        """Tell whether the old rows are still as stored, and writes can be flushed: under a `Snapshot`, not beside nodes of dsdb 0.1."""
-        txn = self.statement.txn
-        return not self.is_disturbed and (self.run.execution.txn is txn or txn.block_writer(self.writer.rows.layout) is not None)
-
     @asynccontextmanager
     async def by_columns(self, *, deletes: bool = False) -> AsyncIterator[None]:
         """Let the column forms store batches.  deletes: they may delete rows."""

@@ -9,13 +9,12 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeAlias
 
-from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullNotAllowedError
+from dsdb.sql.errors import ArraySubscriptError, NullNotAllowedError
 from dsdb.sql.functions.registry import OVERLOADS, define
 from dsdb.sql.functions.result_length import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.types.array_format import check_shape, text_of_bounds
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import Array, ShapedArray, firsts_of, lengths_of, make_array
-from dsdb.storage.formats import FORMAT_OF_SHAPES
 
 Bounds: TypeAlias = tuple[int, int]
 """The first and the last subscript in one dimension."""
@@ -47,19 +46,6 @@ define(
     engine="(CASE WHEN len({0}) > 0 THEN '[1:' || len({0}) || ']' END)",
     evaluate=lambda array: text_of_bounds(array) or None,
 )
-
-
-def require_flat(array: object) -> bool:
-    """Refuse to store a value while the catalogue has an older format than FORMAT_OF_SHAPES.  Raises FeatureNotSupportedError."""
-    if isinstance(array, ShapedArray):
-        raise FeatureNotSupportedError(
-            f"storing an array that has several dimensions, or does not begin at subscript 1, needs cluster version {FORMAT_OF_SHAPES}",
-            hint=f"End the upgrade with SET CLUSTER SETTING version = {FORMAT_OF_SHAPES}.",
-        )
-    return True
-
-
-define("REQUIRE_FLAT(anyarray) -> bool", engine="(CASE WHEN {0} IS NOT NULL THEN TRUE END)", evaluate=require_flat)
 
 
 # ---- Reading ------------------------------------------------------------------------------------------------------------------------

@@ -36,7 +36,6 @@ _PATHS_MAX = 1_024
 _DEPTH_MAX = 100
 """Most levels of parentheses and signs."""
 _INTEGER_DIGITS_MAX = 100
-_FIRST_METHODS = frozenset({"abs", "ceiling", "double", "floor", "size", "type"})
 _COMPARISONS = {"==": "==", "!=": "!=", "<>": "!=", "<": "<", "<=": "<=", ">": ">", ">=": ">="}
 _LITERALS: dict[str, Any] = {"true": True, "false": False, "null": None}
 
@@ -45,7 +44,6 @@ class JsonPath(NamedTuple):
     """A compiled path.  A predicate as the whole path has one value: true, false or null.
 
     zoned: has True if its methods may make times with a zone, and False if they may make dates or times without one.
-    since: the first version of the cluster that has its methods and syntax.
     """
 
     items: Items
@@ -53,7 +51,6 @@ class JsonPath(NamedTuple):
     zoned: frozenset[bool]
     converts_times: bool
     compares: bool
-    since: int
 
     def run(self, root: Any, variables: Mapping[str, Any], zone: TimeZone | None) -> Run:
         """Begin an evaluation."""
@@ -76,7 +73,7 @@ def parse_path(text: str) -> JsonPath:
     found = parser.any_expression()
     if parser.kind:
         raise parser.error()
-    return JsonPath(_as_items(found), not is_strict, frozenset(parser.zoned), parser.converts_times, parser.compares, parser.since)
+    return JsonPath(_as_items(found), not is_strict, frozenset(parser.zoned), parser.converts_times, parser.compares)
 
 
 class _Test(NamedTuple):
@@ -100,7 +97,6 @@ class _Parser:
         """Number of subscripts around it.  `last` needs one."""
         self.zoned: set[bool] = set()
         self.converts_times = self.compares = False
-        self.since = 1
         self.kind = ""
         """Kind of the next token: a group of _TOKEN, or "" at the end."""
         self.word = ""
@@ -117,7 +113,6 @@ class _Parser:
         self.kind, self.word = str(found.lastgroup), found[str(found.lastgroup)]
         self._place = found.end()
         if self.kind in ("based", "number"):
-            self.since = 4 if self.kind == "based" or "_" in self.word else self.since
             self.kind, self.word = "number", format(Decimal(int(self.word, 0))) if self.kind == "based" else self.word.replace("_", "")
         return before
 
@@ -193,8 +188,6 @@ class _Parser:
         return self._unquoted(self._advance())
 
     def _unquoted(self, text: str) -> str:
-        if any(not escape[2] and escape[0][1] not in '"\\/bfnrt' for escape in _ESCAPE.finditer(text)):
-            self.since = 4
         try:
             # Escapes may give the halves of a surrogate pair.
             found = _ESCAPE.sub(_unescaped, text[1:-1]).encode("utf-16", "surrogatepass").decode("utf-16")
@@ -306,7 +299,6 @@ class _Parser:
             return path.member(name)
         if name.lower() not in path.METHODS:
             raise SqlSyntaxError(f"the jsonpath method .{name}() does not exist")
-        self.since = self.since if name.lower() in _FIRST_METHODS else 4
         arguments = [] if self.word == ")" else self._method_arguments(name.lower())
         self._expect(")")
         if name.lower() == "datetime" or name.lower() in TIME_METHODS:

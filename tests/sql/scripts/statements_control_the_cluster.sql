@@ -96,7 +96,7 @@ hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead
 SHOW CLUSTER SETTING version;
 ---
 version
-4
+5
 SHOW
 
 SET CLUSTER SETTING version = 1;

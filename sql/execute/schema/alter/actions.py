@@ -164,7 +164,6 @@ class AlterTablePlan:
             return (Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),)
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog))
         await self._apply(alteration)
-        alteration.notices += map(Notice, alteration.binder.upgrade_notes)
         keep_listed(alteration)
         check_foreign_keys(alteration)
         if not execution.is_in_block:

@@ -40,11 +40,9 @@ from dsdb.sql.execute.schema.alter.renames import free_hidden_name
 from dsdb.sql.execute.schema.objects.triggers import drop_triggers
 from dsdb.sql.execute.schema.removal import CASCADE_HINT
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.functions.arrays.subscripts import require_flat
 from dsdb.sql.parse.schema.alter_actions import AddColumn, AddConstraint, DropColumn, SetDefault, SetNotNull
 from dsdb.sql.parse.schema.constraints import Check, Constraint, ForeignKey
 from dsdb.storage.encoding.row_codec import encode_datum
-from dsdb.storage.formats import FORMAT_OF_SHAPES
 
 _replace = msgspec.structs.replace
 
@@ -115,8 +113,6 @@ def _with_initial(column: ColumnDescriptor, alteration: Alteration) -> ColumnDes
         alteration.is_rewritten |= test is not None or filled != column
         return _replace(column, is_filling=True)
     value = None if compute is None else compute((), alteration.execution.parameters)
-    if binder.catalog.format < FORMAT_OF_SHAPES:
-        require_flat(value)
     try:
         if test is not None:
             binder.compile(test, {TESTED: 0})((value,), alteration.execution.parameters)

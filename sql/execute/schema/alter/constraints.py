@@ -19,7 +19,6 @@ from dsdb.sql.execute.schema.alter.primary_key import add_primary_key, drop_prim
 from dsdb.sql.execute.schema.alter.renames import check_free, constraint_names, with_renamed_index
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
 from dsdb.sql.parse.schema.alter_actions import AddIndexConstraint, AlterConstraint, DropConstraint, ValidateConstraint
-from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 _replace = msgspec.structs.replace
 
@@ -114,5 +113,5 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
     key = [(table.column_by_id(part.column_id).name, part.descending) for part in index.columns]
     # The index leaves its name and its comment to the key.
     alteration.table = _replace(alteration.table, primary=_replace(table.primary, name=name, index_comment=index.comment))
-    included = [table.column_by_id(each).name for each in index.stored if alteration.editor.catalog.format >= FORMAT_OF_DEFINITIONS]
+    included = [table.column_by_id(each).name for each in index.stored]
     add_primary_key(alteration, name, key, index.buckets, index.parameters, included)

@@ -36,7 +36,6 @@ from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.user_types import AddLabel, AlterTypeStatement, CreateTypeStatement
 from dsdb.sql.types.enum_labels import EnumLabels, numbered
-from dsdb.storage.formats import FORMAT_OF_TYPE_OWNERS
 
 _replace = msgspec.structs.replace
 
@@ -53,8 +52,7 @@ def plan_create_type(statement: CreateTypeStatement, binder: StatementBinder) ->
         check_type_is_free(statement.name[-1], schema_id, place)
         made = Enum(place, EnumLabels(await editor.new_id(), statement.name[-1], values, schema_id))
         made.change(editor, values=values)
-        if editor.catalog.format >= FORMAT_OF_TYPE_OWNERS:
-            made.change(editor, owner_id=access.role.role_id, grants=first_grants(TYPE_GRANTS, "type", schema_id, access.role, database))
+        made.change(editor, owner_id=access.role.role_id, grants=first_grants(TYPE_GRANTS, "type", schema_id, access.role, database))
         return ()
 
     return DdlPlan("CREATE TYPE", lambda execution: edit)

@@ -57,7 +57,7 @@ def _create_table(create: CreateTable, binder: StatementBinder, execution: Execu
         if isinstance(place, Notice):
             return (place,)
         editor.add_table(await new_table(create, place, editor, binder))
-        return tuple(map(Notice, binder.upgrade_notes))
+        return ()
 
     return edit
 

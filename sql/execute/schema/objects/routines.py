@@ -37,7 +37,6 @@ from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.parse.object_names import TypeOfColumn
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
 from dsdb.sql.parse.session.settings import SetStatement
-from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 _replace = msgspec.structs.replace
 
@@ -87,7 +86,7 @@ class CreateRoutinePlan(DdlPlan):
         assert isinstance(session, SessionState), "statements run in sessions"
         new = _with_options(new, statement.options, session, binder.access)
         old = _namesake(new, editor)
-        if editor.catalog.format < FORMAT_OF_DEFINITIONS or (old is not None and old == with_each_type(old, without_fixed_types)):
+        if old is not None and old == with_each_type(old, without_fixed_types):
             new = with_each_type(new, without_fixed_types)
         new = with_stored_body(new, binder) if new.is_standard_body else new
         new = await in_its_place(new, editor, binder.access, or_replace=statement.or_replace)

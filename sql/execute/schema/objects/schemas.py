@@ -40,7 +40,6 @@ from dsdb.sql.parse.schema.databases import (
     DatabaseFlags,
     DropDatabaseStatement,
 )
-from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 
 def plan_create_database(statement: CreateDatabaseStatement) -> DdlPlan:
@@ -59,9 +58,7 @@ async def add_database(statement: CreateDatabaseStatement, session: SessionState
     database = _with_flags(DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id), statement.flags)
     # A copy gets the locale of its template.
     wanted = database if statement.template is not None else with_locale(database, dict(statement.locales))
-    # Released versions accept and ignore the locales that order by code point, so these must work while their nodes run.
-    is_ignored = editor.catalog.format < FORMAT_OF_DEFINITIONS and (wanted.locale is None or wanted.locale.of_keys is None)
-    editor.add_database(database if is_ignored else wanted)
+    editor.add_database(wanted)
     if statement.owner is not None and Access(editor.catalog, session.current_user).role.is_superuser:
         # Otherwise root would be taken for no owner, and replaced by the user.
         editor.excused.add(("database", database.database_id))

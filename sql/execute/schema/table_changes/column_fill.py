@@ -27,7 +27,6 @@ from dsdb.sql.execute.schema.table_changes.stored_rows import positions_in, rang
 from dsdb.sql.execute.schema.table_changes.work_parts import WorkParts
 from dsdb.sql.execute.writes.column_casts import assignment
 from dsdb.sql.execute.writes.ordered_rows import in_order
-from dsdb.sql.functions.arrays.subscripts import require_flat
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.slices import pause
 from dsdb.sql.table.table_rows import out_of_range
@@ -36,7 +35,6 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
-from dsdb.storage.formats import FORMAT_OF_SHAPES
 from dsdb.storage.keys import Span, key_after
 
 STEP_ROWS_MAX = 4_096
@@ -56,7 +54,6 @@ class ColumnFill:
         self._value = compile_default(target, column, binder) if column.generated is None else bind_generated(column, target, binder)
         self._sources = positions_in(target.table, [] if column.generated is None else [column.generated])
         self._sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)
-        self._stores_flat_only = column.type.is_array and binder.catalog.format < FORMAT_OF_SHAPES
         self._every = range(len(target.table.columns))
         self._size = PartSize(bulk_limits.BLOCK_ROWS_MAX, bulk_limits.BLOCK_ROWS_MAX)
         self._step_rows = part_writes.PART_ROWS_MIN
@@ -92,7 +89,7 @@ class ColumnFill:
 
     async def _fill_part(self, bounds: list[bytes], txn: Transaction) -> tuple[int, list[bytes]]:
         """Fill the rows from the first bound to a later one.  Return their number, and the bounds from there on."""
-        rest = bounds[min(max(1, self._size.begin_attempt(txn, self._rows) // part_writes.PART_ROWS_MIN), len(bounds) - 1) :]
+        rest = bounds[min(max(1, self._size.begin_attempt() // part_writes.PART_ROWS_MIN), len(bounds) - 1) :]
         async with aclosing(read_span(self._rows, self._every, Span(bounds[0], rest[0]), self._services, txn, ordered=True)) as batches:
             # Newer rows have a value, and so do those that an earlier try has filled.
             found = [batch.filter(batch.column(self._position).is_null()) async for batch in batches]
@@ -127,8 +124,6 @@ class ColumnFill:
             for part in sliced_rows(self._rows, rows, self._sources):
                 values += [self._value(row, self._parts.values) for row in part]
                 await pause(part)
-        for value in values if self._stores_flat_only else ():
-            require_flat(value)
         try:
             return datums_to_arrow(self._rows.layout.columns[self._position], values)
         except ValueRangeError as error:

@@ -155,7 +155,7 @@ class _Correction:
     async def correct_part(self, found: Sequence[bytes], begin: int, size: PartSize, parts: WorkParts, txn: Transaction) -> int:
         """Correct the next differences, and return the place after them.  Raises UniqueViolationError."""
         rows = self._entries.rows
-        some = await _each(rows.decode, found[begin : begin + size.begin_attempt(txn, rows)])
+        some = await _each(rows.decode, found[begin : begin + size.begin_attempt()])
         if changes := await self._changes(some, txn):
             keys, values, actions = zip(*changes)
             await write_part(txn, rows, Ordered(list(keys), rows.decode_batch(values).columns, np.array(actions, np.uint8), True), parts)

@@ -23,7 +23,7 @@ from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.schema.table_changes.part_writes import SINGLE_ROWS_MAX, in_thread, write_singly
+from dsdb.sql.execute.schema.table_changes.part_writes import in_thread, write_singly
 from dsdb.sql.execute.schema.table_changes.rewrite import error_of_old_row
 from dsdb.sql.execute.schema.table_changes.stored_rows import read_rows, read_span
 from dsdb.sql.execute.schema.table_changes.work_parts import WorkParts
@@ -51,12 +51,11 @@ async def load_index(target: Target, index_id: int, binder: StatementBinder, ser
     if finds_nearest(index) and not index.expressions:
         return
     entries = bind_index(index, target, binder)
-    has_blocks = parts.reader().block_writer(entries.rows.layout) is not None
     try:
         async with aclosing(_sorted_entries(entries, target, services, parts)) as spans:
             async for ordered in spans:
                 count, size = len(ordered.keys), _size(ordered)
-                pieces = min(count, max(round(size / PART_BYTES), 1 if has_blocks else -(-count // SINGLE_ROWS_MAX)))
+                pieces = min(count, max(round(size / PART_BYTES), 1))
                 for at in range(pieces):
                     piece = ordered.part(at * count // pieces, (at + 1) * count // pieces)
                     await parts.run(partial(_write_span, rows=entries.rows, ordered=piece, services=services, is_block=parts.is_block))

@@ -16,8 +16,6 @@ from dsdb.sql.table.table_rows import TableRows
 from dsdb.storage.columnar.blocks.provisional import RowAction
 
 PART_ROWS_MIN = 64
-SINGLE_ROWS_MAX = 1_024
-"""Largest part beside nodes of dsdb 0.1, which take no blocks among other rows."""
 
 T = TypeVar("T")
 
@@ -31,14 +29,11 @@ class PartSize:
         self._is_tried = False
         """Whether an attempt has begun since the last commit."""
 
-    def begin_attempt(self, txn: Transaction, rows: TableRows) -> int:
+    def begin_attempt(self) -> int:
         """Return the size for an attempt at a part."""
         if self._is_tried:
             self.rows = max(min(PART_ROWS_MIN, self.rows), self.rows // 2)
         self._is_tried = True
-        writer = txn.block_writer(rows.layout)
-        if writer is None or not writer.can_change:
-            self.rows = min(self.rows, SINGLE_ROWS_MAX)
         return self.rows
 
     def note_commit(self) -> None:
@@ -55,8 +50,7 @@ async def in_thread(txn: Transaction, rows: TableRows, work: Callable[[], T]) ->
 async def write_part(txn: Transaction, rows: TableRows, ordered: Ordered, parts: WorkParts) -> None:
     """Put or delete about as many rows as a block takes.  Raises PortError, SqlErrors about values."""
     keys = ordered.keys
-    writer = txn.block_writer(rows.layout) if len(keys) >= bulk_limits.PART_BLOCK_ROWS_MIN else None
-    if writer is not None and writer.can_change:
+    if len(keys) >= bulk_limits.PART_BLOCK_ROWS_MIN and (writer := txn.block_writer(rows.layout)) is not None:
         await writer.begin(keys[0], keys[-1])
         ordered = ordered.take(await writer.change(keys, ordered.columns, ordered.actions))
         if ordered.keys and not parts.is_block:

@@ -18,14 +18,14 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import needs_session
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.catalog.catalog import Catalog, key_of
+from dsdb.sql.catalog.catalog import key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import NotAtOnceError
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.catalog.transition import Work, has_work, next_step
-from dsdb.sql.errors import FeatureNotSupportedError, NotNullViolationError, UnknownOutcomeError
+from dsdb.sql.errors import NotNullViolationError, UnknownOutcomeError
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import BlockNeededError, Execution, Services
 from dsdb.sql.execute.objects.composite_changes import follow_table_change, is_row_type_used
@@ -39,7 +39,6 @@ from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts
 from dsdb.sql.execute.schema.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.storage.formats import FORMAT_OF_DEFINITIONS, FORMAT_OF_JOB_STATEMENTS
 
 SMALL_ROWS_MAX = 1_000
 """Rows of a table on which a change at once may work.  Their entries fit into one commit, for which the table's writers wait."""
@@ -101,8 +100,6 @@ class TableChangePlan:
             return Result(self._tag, notices=change)
         works, versions = _all_work(change)
         noted = _with_fills_noted(versions)
-        if execution.exclusion is not None and execution.catalog.format < FORMAT_OF_DEFINITIONS and noted != versions[-1]:
-            raise NotAtOnceError  # the note would end the upgrade; a job needs none
         editor.replace_table(change.old, msgspec.structs.replace(noted, version=change.old.version + 1))
         check_changes(editor, execution.session)
         follow_table_change(change.old, versions[-1], editor, execution.session)
@@ -132,7 +129,8 @@ class TableChangePlan:
                 check_partition_change(change.old, change.altered or change.new, editor)
                 await check_locked({**editor.changes, key_of(change.old): (change.old, change.altered or change.new)}, execution)
             if isinstance(change, TableChange) and is_whole(change, self._binder.for_catalog(editor.catalog)):
-                await _check_job_is_possible(execution, editor.catalog)
+                if len(execution.parameters) > len(STATEMENT_VALUES):
+                    raise BlockNeededError  # another node could not run the statement
                 editor.clear()
                 notices, found = change.notices, begin_whole_change(editor, change.old, change.new, statement_of(execution), services)
             elif isinstance(change, TableChange):
@@ -175,17 +173,6 @@ async def has_rows(table: TableDescriptor, execution: Execution) -> bool:
     if is_at_once and len(rows) > SMALL_ROWS_MAX:
         raise NotAtOnceError
     return bool(rows)
-
-
-async def _check_job_is_possible(execution: Execution, catalog: Catalog) -> None:
-    """Raise BlockNeededError if another node could not run the statement: it has parameters, or nodes of older versions do not know how."""
-    if len(execution.parameters) > len(STATEMENT_VALUES):
-        raise BlockNeededError
-    if catalog.format < FORMAT_OF_JOB_STATEMENTS:
-        try:
-            await execution.services.catalogs.check_versions("such a job is", FORMAT_OF_JOB_STATEMENTS)
-        except FeatureNotSupportedError:
-            raise BlockNeededError from None
 
 
 async def _check_new_columns(change: TableChange, services: Services) -> None:
