@@ -5,7 +5,8 @@
     any other integer            (0,2⁶⁴ + that integer)
     all others                   (0,1 and three digits for each byte of the list of their texts)
 
-All rows are in block 0, so a tool that reads a table by ranges of blocks misses none.
+All rows are in block 0, but most have offsets beyond PostgreSQL's largest.  `dsdb.sql.bind.scalars.block_ranges` sees to it that a tool
+which reads a table by ranges of blocks misses none.
 """
 
 import hashlib
@@ -13,7 +14,7 @@ import json
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from dsdb.sql.errors import SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.registry import EngineRule, Volatility, define
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
 from dsdb.sql.types.sql_type import SqlType
@@ -26,6 +27,8 @@ KEY_PART = "KEY_PART(tid,int4)"
 """The column of a key at a place, or at WHOLE_INTEGER.  NULL or any value for a ctid that no row of the table can have."""
 KEY_PARTS = "KEY_PARTS(tid[],int4)"
 """The same for each item of an array."""
+BEYOND_BLOCK = "BEYOND_BLOCK(tid)"
+"""Refuses a row whose ctid lies beyond what a condition takes for the end of its block."""
 WHOLE_INTEGER = -1
 _WRAP = 2**64
 
@@ -71,6 +74,13 @@ def _sample_percent(row_id: str, seed: float) -> float:
     return 100 * int.from_bytes(hashlib.sha256(f"{row_id}{seed}".encode()).digest()[:4]) / 2**32
 
 
+_BEYOND_BLOCK = "ctid ranges that end at (0,65535) are not supported for integer keys above 65535 or below 1: end the range at (1,0)"
+
+
+def _refuse_beyond_block(_: str) -> bool:
+    raise FeatureNotSupportedError(_BEYOND_BLOCK)
+
+
 def _engine_row_id(in_python: EngineRule) -> EngineRule:
     def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
         if not is_integer_key(types):
@@ -83,6 +93,7 @@ def _engine_row_id(in_python: EngineRule) -> EngineRule:
 define("ROW_ID(each...) -> tid", engine=_engine_row_id(engine_rule(ROW_ID, strict_maker(_row_id))), evaluate=_row_id, typed=True)
 define("KEY_PART(tid, int4) -> each", engine="{python}", evaluate=_key_part, typed=True)
 define("KEY_PARTS(tid[], int4) -> each", engine="{python}", evaluate=_key_parts, typed=True)
+define(f"{BEYOND_BLOCK} -> bool", engine=f"CAST(error('[0A000] {_BEYOND_BLOCK}') AS BOOLEAN)", evaluate=_refuse_beyond_block)
 define("SAMPLE_PERCENT(tid, float8) -> float8", engine="{udf}", evaluate=_sample_percent)
 # The xmin of a row, by the id of its table and the columns of its key.
 define("ROW_VERSION(int8, each...) -> int8 since=4", has_effect=True, volatility=Volatility.STABLE)

@@ -25,6 +25,7 @@ from dsdb.sql.bind.literal_parameters import converted
 from dsdb.sql.bind.relational import Derived, Output, Quantified, Select, SubQuery, SubQueryKind
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
+from dsdb.sql.bind.scalars.block_ranges import with_block_bounds
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
     cast,
@@ -250,8 +251,8 @@ def _bind_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
     return compare(type(node), binder.bind(left), binder.bind(right), position_of(node))
 
 
-def compare(class_: type[exp.Expr], left: exp.Expr, right: exp.Expr, position: int | None = None) -> exp.Expr:
-    """Compare two bound operands."""
+def compare(class_: type[exp.Expr], left: exp.Expr, right: exp.Expr, position: int | None = None, *, is_bare: bool = False) -> exp.Expr:
+    """Compare two bound operands.  is_bare: the result must be a node of that class."""
     left, right = comparable(left, right, position, SYMBOLS[class_])
     type_, is_order = type_of(left), class_ in (exp.LT, exp.LTE, exp.GT, exp.GTE)
     if not type_.definition.has_equality or (is_order and not type_.definition.has_order_operators):
@@ -261,7 +262,8 @@ def compare(class_: type[exp.Expr], left: exp.Expr, right: exp.Expr, position: i
         refuse_order(left)
     null_safe = class_ in (exp.NullSafeEQ, exp.NullSafeNEQ)
     nullable = not null_safe and (nullable_of(left) or nullable_of(right))
-    return mark(class_(this=left, expression=right), BOOL, nullable=nullable)
+    bound = mark(class_(this=left, expression=right), BOOL, nullable=nullable)
+    return with_block_bounds(bound) if is_order and type_.name is TypeName.TID and not is_bare else bound
 
 
 def row_of(node: exp.Expr) -> list[exp.Expr] | None:
@@ -312,7 +314,7 @@ def _compare_with_query(class_: type[exp.Expr], left: exp.Expr, kind: SubQueryKi
     """Compare a bound value with the column of a bound sub-query.  Both are converted as in a comparison of two values."""
     query, name = rows.query, rows.query.columns[0]
     value = column(name, type_of(rows), nullable=True)
-    compared = compare(class_, left, value, position)
+    compared = compare(class_, left, value, position, is_bare=True)
     left, right = compared.this, compared.expression
     if right is not value:
         query = Select((Output(f"{name}_compared", right),), Derived(query, f"of_{name}"))

@@ -5,8 +5,10 @@
 
 Invariants:
 - A size counts one replica, with all versions that time travel can read.  That of a database includes its tables' descriptors.
+- The rows of a table take whole blocks, and at least one.  Tools divide the size by a block's to get the ranges of ctids that they copy.
 """
 
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -20,6 +22,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.context.services import Execution
 from dsdb.storage.keys import EVERYTHING, Span, index_prefix, prefix_span, table_prefix
 
+BLOCK_BYTES = 8_192
 _DEFAULT_TABLESPACE = 1663
 """The oid of pg_default, whose size everybody may ask for."""
 
@@ -45,7 +48,17 @@ def _rows_size(shown: Shown, table: TableDescriptor) -> int:
     if table.is_view:
         return 0
     span = prefix_span(index_prefix(table.database_id, table.table_id, table.primary.index_id))
-    return _within(shown, span) or _estimate(shown, table)
+    # Even a table that seems empty may have got rows since it was counted.
+    least = 0 if table.partition_key is not None else 1
+    return max(math.ceil((_within(shown, span) or _estimate(shown, table)) / BLOCK_BYTES), least) * BLOCK_BYTES
+
+
+def relation_blocks(shown: Shown, oid: int) -> int | None:
+    """Return pg_class.relpages of a table, by its statistics; None for other relations."""
+    table = shown.relation(oid)
+    if not isinstance(table, TableDescriptor) or table.is_view or not table.database_id or table.partition_key is not None:
+        return None
+    return max(math.ceil(_estimate(shown, table) / BLOCK_BYTES), 1)
 
 
 def _indexes_size(shown: Shown, oid: int) -> int | None:
@@ -73,7 +86,7 @@ def _total_size(shown: Shown, oid: int) -> int | None:
     if not isinstance(found, TableDescriptor):
         return _relation_size(shown, oid)
     whole = _within(shown, prefix_span(table_prefix(found.database_id, found.table_id)))
-    return whole or (_relation_size(shown, oid) or 0) + (_indexes_size(shown, oid) or 0)
+    return max(whole, (_relation_size(shown, oid) or 0) + (_indexes_size(shown, oid) or 0))
 
 
 def _database_size(shown: Shown, found: int | str) -> int:

@@ -39,6 +39,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog import (
 from dsdb.sql.execute.catalog_views.pg_catalog.partition_rows import inheritance_rows, partitioned_table_rows
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.sizes import relation_blocks
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
@@ -125,7 +126,9 @@ _FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]
     **subscription_rows.SUBSCRIPTION_VIEWS,
 }
 """The tables whose rows need other nodes or files.  Tables in neither list are empty."""
-_LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[Shown, int], Datum]]] = {"pg_class": {"reltuples": relation_rows.estimated_rows}}
+_LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[Shown, int], Datum]]] = {
+    "pg_class": {"reltuples": relation_rows.estimated_rows, "relpages": relation_blocks}
+}
 """The columns of kept rows that show the moment.  Each function gets the oid of a row, and returns None to leave the kept value."""
 _VIEWS_FROM = 12_000
 """The least oid of a view.  Columns of views can be NULL, and most columns of tables cannot."""
