@@ -246,6 +246,8 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         return faster
     if overload.any_shape is not None:
         return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, type_of(node))
+    if overload.name == "string_agg" and not is_constant(nodes[1]):
+        return _render_separated(node, arguments, clause)
     if is_distinct(node) and overload.name in ("array_agg", "string_agg"):
         return _render_distinct(node, arguments, clause)
     if is_distinct(node) and not types[0].has_plain_equality and overload.name == "count":
@@ -343,6 +345,21 @@ def _render_distinct(node: exp.Expr, arguments: Sequence[str], clause: str) -> s
     if type_ == BYTEA:
         return f"unhex(list_aggregate(list_transform({items}, lambda item: hex(item)), 'string_agg', coalesce(hex({arguments[1]}), '')))"
     return f"list_aggregate({items}, 'string_agg', coalesce({arguments[1]}, ''))"
+
+
+def _render_separated(node: exp.Expr, arguments: Sequence[str], clause: str) -> str:
+    """Print string_agg with a separator that may differ between rows.  The engine's own takes only a constant."""
+    is_bytes, order = type_of(node) == BYTEA, sort_keys_of(node)
+    item = "{{'text': {}, 'before': {}}}".format(*[f"hex({each})" if is_bytes else each for each in arguments])
+    if is_distinct(node):
+        key = f"row({', '.join(map(_sort_key, arguments_of(node), arguments))})"
+        order_by = _render_order([*order, *map(SortKey, arguments_of(node))])
+        items = engine_first_of_keys(f"list({{'k': {key}, 'v': {item}}} ORDER BY {order_by}){clause}")
+    else:
+        items = f"list({item}{f' ORDER BY {_render_order(order)}' if order else ''}){clause}"
+    present = f"list_filter({items}, lambda item: item.text IS NOT NULL)"
+    parts = f"list_transform({present}, lambda item, place: concat(CASE WHEN place > 1 THEN item.before END, item.text))"
+    return ("unhex({})" if is_bytes else "{}").format(f"list_aggregate({parts}, 'string_agg', '')")
 
 
 def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
