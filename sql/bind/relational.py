@@ -228,6 +228,8 @@ class Select(Block):
     limit: exp.Expr | None = None
     offset: exp.Expr | None = None
     locks: tuple[RowLock, ...] = ()
+    runs_for: tuple[exp.Expr, ...] = ()
+    """Columns of outer queries.  It has volatile calls, and runs again for each of their rows (`plan.rewrites.outer_rows`)."""
 
     @property
     def results(self) -> list[exp.Expr]:
@@ -270,7 +272,7 @@ class Select(Block):
         """Return the scalars of all clauses."""
         single = filter(None, (self.where, self.having, self.limit, self.offset))
         locked = [part for lock in self.locks for part in lock.key]
-        return [*super().scalars(), *single, *group_keys(self.group), *self.distinct_on, *self.order, *locked]
+        return [*super().scalars(), *single, *group_keys(self.group), *self.distinct_on, *self.order, *locked, *self.runs_for]
 
     def with_parts(self, input_: ChangeInput, scalar: ChangeScalar) -> Self:
         """Replace these."""
@@ -286,6 +288,7 @@ class Select(Block):
             limit=self.limit and scalar(self.limit),
             offset=self.offset and scalar(self.offset),
             locks=tuple([lock._replace(key=tuple(map(scalar, lock.key))) for lock in self.locks]),
+            runs_for=tuple(map(scalar, self.runs_for)),
         )
 
 

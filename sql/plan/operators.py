@@ -209,13 +209,15 @@ class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
     """A query that runs in stages, in the engine.
 
     stages: plans them at the first call.  results: the types of its columns.  is_correlated: it may need arguments.
-    by_rows: plans the same query for the row executor, if the engine may fail in a sub-query that no row needs (`bind.guards`).
+    by_rows: plans the same query for the row executor, which decides if the engine fails.
+    is_guarded: the engine may fail in a sub-query that no row needs (`bind.guards`).
     """
 
     results: tuple[ResultColumn, ...]
     stages: Callable[[], SelectPlan]
     is_correlated: bool
     by_rows: Callable[[], Operator] | None = None
+    is_guarded: bool = False
     searches: tuple[KeySearch, ...] = ()
     own_cost: float = 0.0
     """What it would add to the cost of a larger query in the engine."""
@@ -336,10 +338,12 @@ class With(Unary, frozen=True, kw_only=True, eq=False):
     """Names queries for the `CteScan`s of its source.  Each runs when it is first read.
 
     writes: the names of those that change rows.  They run after the source if it has not read them, the last one first.
+    lazy: the names of those with other effects.  They compute only the rows that are read.
     """
 
     queries: tuple[tuple[str, Operator], ...]
     writes: tuple[str, ...] = ()
+    lazy: tuple[str, ...] = ()
 
 
 class ReadPresent(Unary, frozen=True, kw_only=True, eq=False):

@@ -8,6 +8,7 @@ The engine's own operations compare datums, but windows compare keys.  They numb
 
 Invariants:
 - The result has the spellings of the left side.
+- No outer condition that may fail sees a row that the operation removes: a barrier keeps it out.
 """
 
 from collections.abc import Sequence
@@ -17,6 +18,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, conjunction, constant, mark, type_of
+from dsdb.sql.bind.queries.barriers import barrier
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.relational import Compound, Output, Query, Select, SetOperator
@@ -40,7 +42,7 @@ def spelled_set_operation(state: QueryState, node: exp.SetOperation, left: Bound
     tree, outputs = _selected(state, values, numbered)
     pairs = zip(left.columns, outputs)
     columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True, origin=None) for found, output in pairs]
-    return BoundQuery(tree=replace(tree, where=conjunction(conditions)), columns=tuple(columns))
+    return BoundQuery(tree=replace(tree, where=conjunction(conditions), limit=barrier()), columns=tuple(columns))
 
 
 def _selected(state: QueryState, values: Sequence[exp.Expr], source: Query) -> tuple[Select, list[exp.Expr]]:

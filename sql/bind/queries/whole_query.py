@@ -43,6 +43,8 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
     calls: frozenset[str] = frozenset()
     calls_with_effect: bool = False
     """Whether it calls a function such as nextval(), or a volatile one of a user."""
+    has_volatile: bool = False
+    """Whether it calls such a function, or one such as random()."""
     routines: tuple[RoutineCall, ...] = ()
     """The functions that it calls and that run statements: those of users, except inlined ones, and those of large objects."""
     has_routines: bool = False
@@ -169,6 +171,7 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         locks=any(select.locks for select in find_relations(bound.tree, Select)),
         calls=frozenset(call.name for call in calls),
         calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
+        has_volatile=Volatility.VOLATILE in [call.volatility for call in calls],
         routines=(*filter(None, map(routine_of, nodes)), *built_in),
         has_routines=bool(state.context.called or built_in),
         has_domains=any(IS_CHECKED.is_on(node) for node in nodes),

@@ -18,12 +18,13 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, SerializationError, SqlError
 from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.errors.routines import InvalidTransactionTerminationError
-from dsdb.sql.execute.calls.pauses import leave_catalog, yield_now
+from dsdb.sql.execute.calls.pauses import leave_catalog
 from dsdb.sql.execute.calls.subtransactions import subtransaction
 from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.execute.connection.cursor import Cursor
 from dsdb.sql.execute.connection.nesting import Nesting
 from dsdb.sql.execute.connection.open_cursors import OpenCursors
+from dsdb.sql.execute.connection.pace import PAUSE_COST
 from dsdb.sql.execute.connection.result import Notice, Parameter, Result
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.operators.run import ALL
@@ -36,8 +37,8 @@ NOTICES_MAX = 100_000
 """Notices of one statement.  They wait in memory until it ends; further ones are dropped."""
 NOTICE_CHARS_MAX = 32 << 20
 """Characters of these notices."""
-WORK_MAX = 200
-"""Other tasks run after so many turns of loops, which take about a millisecond."""
+TURN_WORK = 5
+"""The work of a turn of a loop, as `Pace` counts it."""
 TURNS_WITH_CATALOG_MAX = 10_000
 """After so many turns of loops a statement releases the catalogue, so that it delays no schema change."""
 
@@ -205,13 +206,13 @@ class Frame(msgspec.Struct, eq=False):
 
     async def pause(self) -> None:
         """Count a turn of a loop, and let other tasks run now and then.  *Cancellation*: this is where a loop ends."""
-        nesting = self.nesting
-        nesting.work += 1
+        nesting, pace = self.nesting, self.execution.pace
+        pace.work += TURN_WORK
         nesting.turns += 1
-        if nesting.work >= WORK_MAX:
-            await yield_now(nesting)
-            if nesting.turns >= TURNS_WITH_CATALOG_MAX and not nesting.has_left_catalog:
-                await leave_catalog(self.execution.root, nesting)
+        if pace.work >= PAUSE_COST:
+            await pace.pause()
+        if nesting.turns >= TURNS_WITH_CATALOG_MAX and not nesting.has_left_catalog:
+            await leave_catalog(self.execution.root, nesting)
 
 
 def no_query(result: Result) -> SqlError:

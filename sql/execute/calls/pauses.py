@@ -5,8 +5,6 @@ Invariants:
 - Outside a transaction block, a statement that writes or locks keeps the catalogue until its commit.  So it moves into a block instead.
 """
 
-import trio
-
 from dsdb.sql.catalog.draft import check_used
 from dsdb.sql.catalog.temporary import shared_tables
 from dsdb.sql.errors import SerializationError
@@ -14,12 +12,6 @@ from dsdb.sql.execute.connection.nesting import Nesting
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.context.table_locks import present_catalog
 from dsdb.sql.ports.transactions import DeadlineExceededError
-
-
-async def yield_now(nesting: Nesting) -> None:
-    """Let other tasks run."""
-    nesting.work = 0
-    await trio.lowlevel.checkpoint()
 
 
 def commits_with_catalog(root: Execution) -> bool:

@@ -48,8 +48,6 @@ class Nesting(msgspec.Struct, eq=False):
     restrictions: int = 0
     """Number of the operations in progress that run as an owner (`restricted`)."""
     notice_chars: int = 0
-    work: int = 0
-    """Work since other tasks have last run, in turns of a loop."""
     turns: int = 0
     """Turns of all loops."""
     has_left_catalog: bool = False

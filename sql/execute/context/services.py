@@ -30,6 +30,7 @@ from dsdb.sql.execute.connection.journal import JOURNALS_BYTES_MAX
 from dsdb.sql.execute.connection.listeners import Listeners
 from dsdb.sql.execute.connection.nesting import Nesting
 from dsdb.sql.execute.connection.open_transaction import TransactionJob
+from dsdb.sql.execute.connection.pace import Pace
 from dsdb.sql.execute.connection.result import Notice, Parameter, Result
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.connection.trigger_queue import StatementQueue
@@ -297,6 +298,7 @@ class Execution(msgspec.Struct, eq=False):
     """Of a nested statement, or a copy: the execution of the client's statement, and the one from which it was made."""
     nesting: Nesting | None = None
     """Of the client's statement, once it has called a routine."""
+    pace: Pace = msgspec.field(default_factory=Pace)
     own_block: object = None
     """Of DO: the descriptor of its block, which needs no further trust."""
 
@@ -378,8 +380,7 @@ class Execution(msgspec.Struct, eq=False):
 
     def open_queue(self) -> StatementQueue:
         """Return the statement's queue, and make it if need be."""
-        if self.queue is None:
-            self.queue = StatementQueue()
+        self.queue = StatementQueue() if self.queue is None else self.queue
         return self.queue
 
     @property

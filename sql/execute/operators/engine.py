@@ -6,21 +6,28 @@
 So an estimate that is too low costs the budget, about one query in the engine, and less and less often.  One that is too high costs some
 runs in the engine, between which the row executor tries with a growing part of the budget.
 
+The engine refuses some queries, has narrower numbers, and evaluates expressions for more rows.  So if it fails, the row executor decides.
+
 Invariants:
 - The row executor gives no row before it has all, so the engine can always take over.
+- A statement does not begin to fail because its table grows and the engine takes it over.
 """
 
+from collections.abc import AsyncIterator
 from contextlib import aclosing
 
+import pyarrow as pa
+
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError
-from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.connection.result import Result, as_batches
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
 from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Producer, Run, collect, give
+from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, collect, give
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, KeySearch
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST, ENGINE_KEY_COST
+from dsdb.sql.plan.tree.scope import Executor
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.table.table_rows import Row, rows_of
 
@@ -28,8 +35,10 @@ ENGINE_RUNS_MAX = 64
 """The row executor tries a query again after so many runs in the engine, at the latest."""
 FULL_BUDGET_RUNS = 32
 """A query that is expected to exceed its budget gets all of it only after so many runs in the engine, and a part after fewer."""
-_OF_SUB_QUERIES = ("21", "22", "23", "0A")
-"""Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and a sub-query that the engine cannot place."""
+RECHECK_COST = 1_000_000
+"""The work that the row executor spends on a query in which the engine has met a bad value.  Most such errors are right."""
+_OF_VALUES = ("21", "22", "23", "0A")
+"""Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that the engine refuses."""
 
 
 class Trials:
@@ -52,7 +61,7 @@ class Trials:
         budget = self._budget
         if self._is_unlikely:
             budget = min(max(budget * 2**self._failures // FULL_BUDGET_RUNS, ENGINE_COST), budget)
-        trial = Run(run.execution, run.values, run.reader, Meter(budget, run.meter.is_heavy), run.shared, run.ctes)
+        trial = run.with_budget(budget)
         try:
             rows = await collect(self.by_rows, trial)
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError):
@@ -66,17 +75,42 @@ class Trials:
 
 
 async def engine_result(query: EngineQuery, run: Run, execution: Execution, compile_: Compile) -> Result:
-    """Run a query in the engine.  If it fails on a sub-query that it may not need, the row executor decides."""
+    """Run a query in the engine.  If that fails before its first row, the row executor decides."""
     keys = {each.input_name: own for each in query.searches if (own := await _keys(each, run, compile_)) is not None}
     try:
-        return await run_stages(query, execution, keys)
+        result = await run_stages(query, execution, keys)
     except SqlError as error:
-        if query.by_rows is None or not error.sqlstate.startswith(_OF_SUB_QUERIES):
-            raise
-        try:
-            found = await gathered(compile_(query.by_rows()), run, query.results)
-        except (FeatureNotSupportedError, OutOfMemoryError):
-            raise error from None
+        return await _by_rows_instead(error, query, run, compile_)
+    if result.batches is not None and result.row_count is None:
+        result.batches = _streamed(result.batches, query, run, compile_)
+    return result
+
+
+async def _streamed(
+    batches: AsyncIterator[pa.RecordBatch], query: EngineQuery, run: Run, compile_: Compile
+) -> AsyncIterator[pa.RecordBatch]:
+    """Pass on the batches of a query that begins to run only when the first one is wanted."""
+    try:
+        first = await anext(batches, None)
+    except SqlError as error:
+        first, batches = None, as_batches(await _by_rows_instead(error, query, run, compile_))
+    async with aclosing(batches):  # type: ignore[type-var]
+        if first is not None:
+            yield first
+        async for batch in batches:
+            yield batch
+
+
+async def _by_rows_instead(error: SqlError, query: EngineQuery, run: Run, compile_: Compile) -> Result:
+    """Run a query by rows after an error of the engine.  Raise that error if the row executor cannot do better."""
+    is_doubtful = query.is_guarded or isinstance(error, FeatureNotSupportedError)
+    is_forced = run.execution.session.settings["executor"] == Executor.ENGINE.value
+    if query.by_rows is None or not error.sqlstate.startswith(_OF_VALUES) or (is_forced and not is_doubtful):
+        raise error
+    try:
+        found = await gathered(compile_(query.by_rows()), run.with_budget(ALL if is_doubtful else RECHECK_COST), query.results)
+    except (FeatureNotSupportedError, OutOfMemoryError, OverBudgetError):
+        raise error from None
     if isinstance(found, list):
         rows: list[Row] = found if query.results else [()] * len(found)
         return Result(f"SELECT {len(rows)}", columns=query.results, rows=rows, row_count=len(rows))
@@ -85,7 +119,7 @@ async def engine_result(query: EngineQuery, run: Run, execution: Execution, comp
 
 async def _keys(search: KeySearch, run: Run, compile_: Compile) -> tuple[bytes, ...] | None:
     """Return the ascending keys that a search finds; None if they are too many, or if a condition fails."""
-    trial = Run(run.execution, run.values, run.reader, Meter(search.budget, run.meter.is_heavy), run.shared, run.ctes)
+    trial = run.with_budget(search.budget)
     try:
         rows = await collect(compile_(search.plan), trial)
         trial.meter.spend(int(len(rows) * ENGINE_KEY_COST))
@@ -93,7 +127,7 @@ async def _keys(search: KeySearch, run: Run, compile_: Compile) -> tuple[bytes, 
         return None
     except SqlError as error:
         # The engine raises it too, if the query needs the row.
-        if error.sqlstate.startswith(_OF_SUB_QUERIES):
+        if error.sqlstate.startswith(_OF_VALUES):
             return None
         raise
     places, key_of = list(map(search.plan.columns.index, search.key)), rows_of(search.table).key_of

@@ -144,7 +144,7 @@ class RowsOnDemand:
         """Compute so many rows in a statement, unless they end before.  Raises SqlErrors."""
         if self._is_broken:
             raise ObjectNotInStateError("the rest of the rows is lost: the query was stopped, or has failed")
-        run = Run(execution.with_parameters(self._values), self._values, execution.txn, Meter(ALL, self._is_heavy))
+        run = Run(execution.with_parameters(self._values), self._values, execution.txn, Meter(ALL, self._is_heavy, execution.pace))
         found: HeldRows[Row] = HeldRows("the fetched rows need")
         while len(found) < count and not self.is_over:
             self._is_broken = True

@@ -21,7 +21,7 @@ class _Batch(NamedTuple):
 
 
 class PulledRows:
-    """The rows of one run of a source without effects.  An asynchronous context manager."""
+    """The rows of one run of a source.  An asynchronous context manager."""
 
     def __init__(self, produce: Producer, run: Run) -> None:
         self._produce, self._run = produce, run

@@ -16,8 +16,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol, TypeAlias
 
 import msgspec
-import trio
 
+from dsdb.sql.execute.connection.pace import PAUSE_COST, Pace
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
@@ -28,8 +28,6 @@ from dsdb.storage.datum import Datum
 ALL = sys.maxsize
 """The number of rows that a consumer without a limit wants."""
 BATCH_ROWS_MAX = 256
-PAUSE_COST = 1_000
-"""Other tasks run after so much work, which takes some milliseconds."""
 
 
 class Reader(Protocol):
@@ -47,15 +45,14 @@ class OverBudgetError(Exception):
 
 
 class Meter(msgspec.Struct, eq=False):
-    """Counts the work of a run, in the unit of `Estimate.cost`."""
+    """The budget of a run, in the unit of `Estimate.cost`.  What the run spends also counts in the `Pace` of its statement."""
 
     left: int
     is_heavy: bool
     """Whether values are so large that expressions must be evaluated in a thread."""
+    pace: Pace
     long_bytes: int = 0
     """Size of the large values that the run has computed."""
-    _unpaused: int = 0
-    """Work since the last pause."""
 
     def expect(self, cost: int) -> None:
         """Raise OverBudgetError at once if some work that is about to begin would."""
@@ -67,11 +64,9 @@ class Meter(msgspec.Struct, eq=False):
         self.left -= cost
         if self.left < 0:
             raise OverBudgetError
-        self._unpaused += cost
-        if self._unpaused < PAUSE_COST:
-            return False
-        self._unpaused = 0
-        return True
+        pace = self.pace
+        pace.work += cost
+        return pace.work >= PAUSE_COST
 
 
 class Run(msgspec.Struct, eq=False):
@@ -93,6 +88,10 @@ class Run(msgspec.Struct, eq=False):
         """Return a copy with an empty local cache, for the caller to change."""
         return Run(self.execution, self.values, self.reader, self.meter, self.shared, self.ctes)
 
+    def with_budget(self, budget: int) -> "Run":
+        """Return the run of a trial, which raises OverBudgetError after so much work."""
+        return Run(self.execution, self.values, self.reader, Meter(budget, self.meter.is_heavy, self.meter.pace), self.shared, self.ctes)
+
     def with_arguments(self, arguments: Row, after: int) -> "Run":
         """Return the run of an inner plan.  after: the number of parameters before its arguments."""
         values = self.values
@@ -105,14 +104,14 @@ class Run(msgspec.Struct, eq=False):
         found: Execution = self.shared[Execution]
         return found
 
-    async def pause(self) -> None:
+    def pause(self) -> Awaitable[None]:
         """Let other tasks run."""
-        await trio.lowlevel.checkpoint()
+        return self.meter.pace.pause()
 
 
 def begin_run(execution: Execution) -> Run:
     """Return the run of a statement's outermost plan."""
-    return Run(execution, execution.parameters, execution.txn, Meter(ALL, is_statement_heavy()))
+    return Run(execution, execution.parameters, execution.txn, Meter(ALL, is_statement_heavy(), execution.pace))
 
 
 Consumer: TypeAlias = Callable[[Sequence[Row]], Awaitable[int]]

@@ -90,14 +90,16 @@ def compile_set_operation(operation: SetOperation, compile_: Compile) -> Produce
 def compile_with(with_: With, compile_: Compile) -> Producer:
     """Compile WITH."""
     source = compile_(with_.source)
-    queries = [(name, compile_(query), _stepwise if isinstance(query, RecursiveUnion) else _once) for name, query in with_.queries]
+    queries = [(name, compile_(query), isinstance(query, RecursiveUnion)) for name, query in with_.queries]
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        for name, query, reader in queries:
-            run = _with_rows(run, name, reader(query, run))
-        wanted = await source(run, consume, wanted)
-        for name in reversed(with_.writes):
-            await run.ctes[name](run, 0, ALL)
+        async with AsyncExitStack() as begun:
+            for name, query, is_recursive in queries:
+                reader = _stepwise if is_recursive else partial(_on_demand, begun) if name in with_.lazy else _once
+                run = _with_rows(run, name, reader(query, run))
+            wanted = await source(run, consume, wanted)
+            for name in reversed(with_.writes):
+                await run.ctes[name](run, 0, ALL)
         return wanted
 
     return produce
@@ -123,6 +125,21 @@ def _once(query: Producer, defining: Run) -> RowsFrom:
         if rows not in reading.shared:
             await fill_once(reading.shared, rows, reading, lambda: collect(query, _as_defined(reading, defining)))
         return () if had else reading.shared[rows]
+
+    return rows
+
+
+def _on_demand(begun: AsyncExitStack, query: Producer, defining: Run) -> RowsFrom:
+    """Return the function that continues a query with effects as far as its readers want.  begun: stops the query at the end."""
+    found: HeldRows[Row] = HeldRows("the rows that the statement reads need")
+    source: PulledRows | None = None
+
+    async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
+        nonlocal source
+        if had == len(found):
+            source = source or await begun.enter_async_context(PulledRows(query, _as_defined(reading, defining)))
+            found.take(await source.next(wanted))
+        return found[had:]
 
     return rows
 

@@ -12,11 +12,11 @@ import trio
 
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import StatementTooComplexError
-from dsdb.sql.execute.calls.frame import WORK_MAX, Frame, TriggerEvent
+from dsdb.sql.execute.calls.frame import Frame, TriggerEvent
 from dsdb.sql.execute.calls.own_settings import own_settings
-from dsdb.sql.execute.calls.pauses import yield_now
 from dsdb.sql.execute.connection.client_inputs import NO_INPUTS
 from dsdb.sql.execute.connection.nesting import Nesting
+from dsdb.sql.execute.connection.pace import PAUSE_COST
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.routines.languages import Body, language_named
 from dsdb.storage.datum import Datum
@@ -27,8 +27,8 @@ TASK_DEPTH = 6
 """Each so many levels run in a task of their own, which begins with an empty stack."""
 BODY_BYTES_PER_CHAR = 200
 """Estimated memory of a compiled body."""
-CALL_WORK = 2
-"""The work of a call, in turns of a loop."""
+CALL_WORK = 10
+"""The work of a call, as `Pace` counts it."""
 
 
 async def call_routine(execution: Execution, call: RoutineCall, arguments: Sequence[Datum], trigger: TriggerEvent | None = None) -> Any:
@@ -41,9 +41,9 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
         nesting = root.nesting = Nesting()
     if nesting.depth >= DEPTH_MAX:
         raise StatementTooComplexError("stack depth limit exceeded", hint=f"At most {DEPTH_MAX} calls of functions can be nested.")
-    nesting.work += CALL_WORK
-    if nesting.work >= WORK_MAX:
-        await yield_now(nesting)
+    root.pace.work += CALL_WORK
+    if root.pace.work >= PAUSE_COST:
+        await root.pace.pause()
     body, frame = (
         _compiled(execution, call, trigger),
         Frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs),

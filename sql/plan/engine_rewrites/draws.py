@@ -1,6 +1,10 @@
 """Moves draws (`dsdb.sql.bind.volatile_values`) below the aggregates, windows and sort keys whose SQL may repeat them.
 
 SELECT max(random()::numeric) FROM t    ─▶    SELECT arg_max(r1, numeric_key(r1)) FROM (SELECT *, random() AS r1 FROM t)
+
+Also turns a LATERAL list of values with draws into further columns.  The engine would compute it once for all rows with equal values.
+
+… FROM t, LATERAL (SELECT t.a + random() AS r) q    ─▶    … FROM (SELECT *, a + random() AS r FROM t)
 """
 
 from collections.abc import Iterator
@@ -8,11 +12,33 @@ from dataclasses import replace
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_for, is_constant, type_of
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
-from dsdb.sql.bind.relational import Derived, Output, Relational, Select, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.bind.rewriting import is_draw, nodes_in, rewritten, with_columns
+from dsdb.sql.bind.bound import column_for, constant_of, has_value, is_constant, type_of
+from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped
+from dsdb.sql.bind.relational import Block, Derived, Join, Output, Relational, Select, SubQuery, SubQueryKind, own_nodes
+from dsdb.sql.bind.rewriting import has_window, is_draw, nodes_in, rewritten, with_columns
 from dsdb.sql.bind.volatile_values import origin_of
+
+
+def only_extends(join: Join) -> bool:
+    """Tell whether a join only adds values with draws to each row before it."""
+    query = join.item.query if isinstance(join.item, Derived) else None
+    if not isinstance(query, Select) or not query.runs_for or query.first or query.where or query.sub_queries or not query.is_plain:
+        return False
+    is_always = join.on is None or (has_value(join.on) and constant_of(join.on) is True)
+    return is_always and not join.side.extends_left and not is_grouped(query) and not has_window(query.values)
+
+
+def draw_beside(select: Relational, names: Iterator[str]) -> Relational:
+    """Rewrite a node if it is a block with joins that `only_extends`.  names: gives unused ones."""
+    if not isinstance(select, Block) or not any(map(only_extends, select.joins)):
+        return select
+    first, joins = select.first, list[Join]()
+    for join in select.joins:
+        if only_extends(join) and isinstance(values := join.item.inputs()[0], Select):
+            first, joins = Derived(Select(values.outputs, first, tuple(joins), is_star=True), next(names)), []
+        else:
+            joins.append(join)
+    return replace(select, first=first, joins=tuple(joins))
 
 
 def draw_below(select: Relational, names: Iterator[str]) -> Relational:

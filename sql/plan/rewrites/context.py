@@ -13,7 +13,7 @@ from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import Block, CommonTable, Item, JoinSide, Relational, Select, TableInput, own_nodes
-from dsdb.sql.bind.rewriting import columns_in, find_relations, has_effects, has_volatile, reads_session
+from dsdb.sql.bind.rewriting import Tree, columns_in, find_relations, has_effects, has_volatile, reads_session
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
@@ -75,8 +75,14 @@ class Context:
 
     def must_run_once(self, tree: Relational) -> bool:
         """Tell whether a tree has effects or volatile calls, also in the conditions that were pushed down to its tables."""
-        conditions = [each for table in find_relations(tree, TableInput) for each in self.sources[table.name].conditions()]
-        return has_volatile(tree) or has_effects(tree) or any(has_volatile(each) or has_effects(each) for each in conditions)
+        return any(has_volatile(each) or has_effects(each) for each in self._with_filters(tree))
+
+    def has_volatile(self, tree: Relational) -> bool:
+        """Tell the same of volatile calls and locks alone."""
+        return any(map(has_volatile, self._with_filters(tree)))
+
+    def _with_filters(self, tree: Relational) -> list[Tree]:
+        return [tree, *[each for table in find_relations(tree, TableInput) for each in self.sources[table.name].conditions()]]
 
     def filterable(self, item: Item) -> BaseSource | None:
         """Return the table of an item if it may take further filters: it is stored, and the tree has no second copy of the item."""

@@ -14,7 +14,20 @@ from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.queries.row_security import is_harmless
-from dsdb.sql.bind.relational import Compound, Derived, Item, Join, JoinSide, Quantified, Query, Relational, Select, TableInput, own_nodes
+from dsdb.sql.bind.relational import (
+    Compound,
+    Derived,
+    Item,
+    Join,
+    JoinSide,
+    Quantified,
+    Query,
+    Relational,
+    Select,
+    SetOperator,
+    TableInput,
+    own_nodes,
+)
 from dsdb.sql.bind.rewriting import (
     column_names,
     columns_in,
@@ -182,6 +195,8 @@ def _partly_filtered(item: Item, condition: exp.Expr) -> Item:
 
 def _with_condition(query: Query, condition: exp.Expr) -> Query | None:
     if isinstance(query, Compound):
+        if not may_filter_sides(query, condition):
+            return None
         names = dict(zip(query.columns, query.right.columns))
         theirs = with_columns(condition, {name: column_for(names[name], node) for name, node in columns_in([condition]).items()})
         left, right = _with_condition(query.left, condition), _with_condition(query.right, theirs)
@@ -190,25 +205,39 @@ def _with_condition(query: Query, condition: exp.Expr) -> Query | None:
     return None if below is None else replace(query, where=conjunction([*conjuncts_of(query.where), copy_of(below)]))
 
 
+def may_filter_sides(query: Compound, condition: exp.Expr) -> bool:
+    """Tell whether the sides of a set operation may test a condition on its columns in its place.
+
+    The condition must not fail for a row that EXCEPT removes, nor tell the equal rows of two sides apart, as '1 mon' and '30 days'.
+    """
+    if query.operator is SetOperator.UNION or is_harmless(condition):
+        return True
+    named = [node for name, node in columns_in([condition]).items() if name in query.columns]
+    return query.operator is SetOperator.INTERSECT and all(map(_has_one_spelling, named))
+
+
+def _has_one_spelling(value: exp.Expr) -> bool:
+    return type_of(value).has_plain_equality and not has_unseen_spellings(type_of(value))
+
+
 def condition_below(select: Select, condition: exp.Expr) -> exp.Expr | None:
     """Translate a condition on the outputs of a SELECT to the rows of its FROM; None if testing it there would change the answer."""
     outputs = dict(select.outputs)
-    if select.offset or any(map(has_volatile, select.values)):
+    if select.offset:
         return None
     own = set(select.columns)
     values = [outputs.get(name, node) for name, node in columns_in([condition]).items() if name in own]
-    if any(contains_aggregate(value) or has_query(value) or has_window([value]) for value in values):
+    if any(contains_aggregate(value) or has_query(value) or has_window([value]) or has_volatile(value) for value in values):
         return None
     below = with_columns(condition, outputs)
     if (select.limit and not (is_barrier(select.limit) and is_harmless(below))) or (is_grouped(select) and not group_columns(select)):
         return None
-    # The condition must keep or drop whole partitions, and all rows that DISTINCT ON takes for the same.
+    # The condition must keep or drop whole groups and partitions, and all rows that DISTINCT ON takes for the same.
     partitions = [partition_of(node) for node in own_nodes(*select.results) if isinstance(node, exp.Window)]
     partitions += [[with_columns(key, outputs) for key in select.distinct_on]] if select.distinct_on else []
     if not all(any(_is_key(value, key) for key in keys) for keys in partitions for value in values):
         return None
-    types = [type_of(value) for value in values] if partitions else []
-    return below if is_harmless(condition) or all(each.has_plain_equality and not has_unseen_spellings(each) for each in types) else None
+    return below if not (partitions or select.group) or is_harmless(condition) or all(map(_has_one_spelling, values)) else None
 
 
 def _is_key(value: exp.Expr, key: exp.Expr) -> bool:

@@ -5,6 +5,7 @@ So a condition that a rule has pushed into a view meets all rules there.  `RULES
 Invariants:
 - Any rule may be left out: the answer is the same.
 - No rule moves a condition that may fail across a policy or a barrier, or copies or moves a volatile call.
+- No rule changes how often a sub-query with volatile calls runs (`outer_rows`).
 
 Not here: the choices that depend on costs, such as which side drives a sub-query (`dsdb.sql.plan.tree`).
 """
@@ -24,6 +25,7 @@ from dsdb.sql.plan.rewrites.contradictions import remove_empty_joins, rule_out_c
 from dsdb.sql.plan.rewrites.filters import imply_equalities, imply_not_null, make_joins_inner, push_filters
 from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries
 from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
+from dsdb.sql.plan.rewrites.outer_rows import note_outer_rows
 from dsdb.sql.plan.rewrites.unused import remove_unused_clauses, remove_unused_columns, remove_unused_joins
 
 Rule: TypeAlias = Callable[[Relational, Context], Relational]
@@ -69,7 +71,7 @@ def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) 
             done[node] = _applied(RULES_AFTERWARDS, with_children(_applied(RULES, node, context), visit), context)
         return done[node]
 
-    tree = visit(query.tree)
+    tree = visit(note_outer_rows(query.tree, context) if query.effects.has_volatile else query.tree)
     assert isinstance(tree, Query), tree
     read = {table.name for table in find_relations(tree, TableInput)}
     sources = tuple([source for name, source in context.sources.items() if name in read])

@@ -208,7 +208,13 @@ def cheaper_executor(item: Item, plan: Operator, scope: Scope, request: Request)
     cost = own + plan.estimate.rows * ENGINE_ROW_COST
     if 2 * cost > plan.estimate.cost or has_guarded_query(query):
         return plan
-    return msgspec.structs.replace(engine_query(query, scope, Estimate(plan.estimate.rows, cost, own)), own_cost=own - ENGINE_COST)
+    made = engine_query(query, scope, Estimate(plan.estimate.rows, cost, own))
+    return msgspec.structs.replace(made, own_cost=own - ENGINE_COST, by_rows=partial(as_in_engine, plan, item, query, scope))
+
+
+def as_in_engine(plan: Operator, node: Query | Item, query: Query, scope: Scope) -> Operator:
+    """Give the plan of a node the columns that the engine has for it.  query: `as_query` of the node."""
+    return projected(plan, query.outputs, scope) if query is not node and isinstance(query, Select) else plan
 
 
 def _engine_cost(plan: Operator, scope: Scope) -> float:

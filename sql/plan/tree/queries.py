@@ -15,6 +15,7 @@ from dsdb.sql.bind.guards import has_guarded_query
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import (
+    CommonTable,
     Compound,
     CteReference,
     Derived,
@@ -28,7 +29,7 @@ from dsdb.sql.bind.relational import (
     TableInput,
     ValuesList,
 )
-from dsdb.sql.bind.rewriting import find_relations, with_columns
+from dsdb.sql.bind.rewriting import find_relations, has_effects, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.operators import (
@@ -44,10 +45,11 @@ from dsdb.sql.plan.operators import (
     With,
     walk_plan,
 )
+from dsdb.sql.plan.rewrites.filters import may_filter_sides
 from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.tree.blocks import plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
-from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_query
+from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_in_engine, as_query, engine_query
 from dsdb.sql.plan.tree.expansions import plan_expansion
 from dsdb.sql.plan.tree.partitions import plan_partitions
 from dsdb.sql.plan.tree.results import distinct
@@ -90,6 +92,9 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
         return ReadPresent(columns=source.columns, estimate=source.estimate, source=source)
     if scope.is_trial or not scope.suits_engine(node):
         return _by_rows(node, scope, request)
+    if scope.outer and scope.planning.options.executor is Executor.ENGINE and scope.has_volatile(node):
+        # It runs for each outer row, and the engine takes milliseconds for a run.
+        scope = scope.with_any_executor()
     kept = [condition for condition in request.conditions if not scope.suits_engine(condition)]
     if isinstance(node, TableInput) and any(may_match_index(condition, scope) for condition in kept):
         plan = _by_rows(node, scope, request)
@@ -98,20 +103,19 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
     request = request._replace(conditions=tuple(filter(scope.suits_engine, request.conditions)))
     query = as_query(node, scope, request)
 
-    def as_in_engine(plan: Operator) -> Operator:
-        return projected(plan, query.outputs, scope) if query is not node and isinstance(query, Select) else plan
+    def with_its_columns(plan: Operator) -> Operator:
+        return as_in_engine(plan, node, query, scope)
 
     def in_engine(estimate: Estimate, by_rows: Callable[[], Operator]) -> EngineQuery:
-        made = engine_query(query, scope, estimate, columns)
-        return msgspec.structs.replace(made, by_rows=by_rows) if has_guarded_query(query) else made
+        return msgspec.structs.replace(engine_query(query, scope, estimate, columns), by_rows=by_rows, is_guarded=has_guarded_query(query))
 
     try:
         trial = _by_rows(node, msgspec.structs.replace(scope, is_trial=True), request)
     except EngineOnlyError:
         if request.order:
             raise NoOrderError from None
-        return filtered(in_engine(UNKNOWN, lambda: as_in_engine(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
-    by_rows = trial if scope.planning.options.executor is Executor.ROWS else as_in_engine(trial)
+        return filtered(in_engine(UNKNOWN, lambda: with_its_columns(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
+    by_rows = trial if scope.planning.options.executor is Executor.ROWS else with_its_columns(trial)
     return filtered(adaptive(by_rows, in_engine(trial.estimate, lambda: by_rows), scope), kept, scope)
 
 
@@ -176,7 +180,8 @@ def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Opera
     # Only in a trial can both sides take a request: the engine's operator takes one for items of FROM alone.
     if request.order and not (scope.is_trial and is_union and all(column_of(each.this) for each in request.order)):
         raise NoOrderError
-    pushed = Request(request.conditions, request.order, request.rows if is_union else ALL_ROWS) if scope.is_trial else WHOLE
+    below = [each for each in request.conditions if scope.is_trial and may_filter_sides(node, each)]
+    pushed = Request(tuple(below), request.order, request.rows if is_union else ALL_ROWS) if scope.is_trial else WHOLE
     left, right = (_plan_side(side, names, scope, pushed) for side in (node.left, node.right))
     plan = appended([left, right], request.order, scope)
     if is_union:
@@ -191,7 +196,7 @@ def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Opera
             is_except=node.operator is SetOperator.EXCEPT,
             is_all=not node.is_distinct,
         )
-    return plan if pushed.conditions else filtered(plan, request.conditions, scope)
+    return filtered(plan, [each for each in request.conditions if not any(each is other for other in below)], scope)
 
 
 def _plan_side(side: Query, names: tuple[str, ...], scope: Scope, request: Request) -> Operator:
@@ -216,7 +221,13 @@ def _plan_with(node: Query, scope: Scope, request: Request) -> Operator:
         return source
     cost = sum(plan.estimate.cost for _, plan in queries)
     estimate = source.estimate._replace(cost=source.estimate.cost + cost, startup=source.estimate.startup + cost)
-    return With(columns=source.columns, estimate=estimate, source=source, queries=tuple(queries), writes=writes)
+    lazy = tuple([cte.name for cte in node.ctes if cte.name not in writes and _has_visible_effects(cte, scope)])
+    return With(columns=source.columns, estimate=estimate, source=source, queries=tuple(queries), writes=writes, lazy=lazy)
+
+
+def _has_visible_effects(cte: CommonTable, scope: Scope) -> bool:
+    """Tell whether anybody can see how many rows of a query of WITH were computed."""
+    return any(each.has_effects for each in scope.ctes_in(cte)) or (has_effects(cte) and scope.has_volatile(cte))
 
 
 def _plan_recursive(name: str, union: Query, scope: Scope) -> Operator:

@@ -37,6 +37,7 @@ from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.partition_groups import GROUPS_MAX, groups_of
+from dsdb.sql.plan.engine_rewrites.draws import only_extends
 from dsdb.sql.plan.estimates.index_statistics import index_statistics
 from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, distinct_left
 from dsdb.sql.plan.operators import Arguments, EngineWork, Operator
@@ -278,6 +279,15 @@ def rows_id_of(table: TableDescriptor) -> int:
     return table.table_id if table.partition_key is None and table.partition_of is None else -1
 
 
+def _needed_as_parameters(selects: Sequence[Select]) -> list[exp.Expr]:
+    """Return the scalars of some SELECTs in which the engine takes no column of an outer row.
+
+    It refuses one in LIMIT and OFFSET.  And it runs a sub-query once for all outer rows with equal values, which would share their draws.
+    """
+    joined = [join.item.inputs()[0] for select in selects for join in select.joins if only_extends(join)]
+    return [each for select in selects for each in (*select.counts, *(() if select in joined else select.runs_for))]
+
+
 class WithQuery(NamedTuple):
     """A query of WITH, which runs once."""
 
@@ -341,9 +351,7 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         trees = [self.planning.sources[table.name].tree for table in find_relations(node, TableInput)] if self.planning.has_trees else []
         if any(tree is not None and len(tree.memo(groups_of)) > GROUPS_MAX for tree in trees):
             return False
-        counts = [count for select in find_relations(node, Select) for count in select.counts]
-        # The engine takes no column of an outer row in LIMIT and OFFSET, but it takes a parameter.
-        if not all(self.outer.keys() >= free_columns(count) for count in counts):
+        if not all(self.outer.keys() >= free_columns(each) for each in _needed_as_parameters(find_relations(node, Select))):
             return False
         return not self.ctes_in(node) and not has_effects(node) and not any(self.read_present(node))
 

@@ -35,10 +35,11 @@ SELECT 'inf'::numeric - 'inf', 1 / 'inf'::numeric, ln('inf'::numeric), log(2, 'i
 NaN | 0 | Infinity | Infinity | NaN
 SELECT 1
 
-# Executors differ: the error has other words by rows.
+# Executors differ: the error has other words in the engine.
 SELECT w::numeric(10,2) FROM n;
 ---
-22003 cannot convert infinity to numeric
+22003 numeric field overflow
+detail: A field of type numeric(10,2) cannot hold an infinite value.
 
 SELECT w::int FROM n;
 ---

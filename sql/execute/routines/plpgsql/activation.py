@@ -23,8 +23,8 @@ UNCOUNTED_BYTES = 4096
 """A smaller value is not counted."""
 SAMPLED_ITEMS = 32
 """Items whose size is determined, of a long array."""
-BYTES_PER_WORK = 8192
-"""Making so much of a value takes as long as a turn of a loop."""
+BYTES_PER_WORK = 1_600
+"""Making so much of a value is one unit of work, as `Pace` counts it."""
 SIZED = frozenset({str, bytes, tuple})
 """The classes of values that can be large."""
 
@@ -106,7 +106,7 @@ class Activation:
                 return
             self._sizes, self._holding = {}, Holding()
         self._sizes[key] = size
-        self.frame.nesting.work += size // BYTES_PER_WORK
+        self.frame.execution.pace.work += size // BYTES_PER_WORK
         self._holding.cover_or_fail(sum(self._sizes.values()), "the variables of the function need")
 
     def setting(self, name: str) -> str:

@@ -26,6 +26,7 @@ from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.execute.connection.nesting import Nesting
+from dsdb.sql.execute.connection.pace import Pace
 from dsdb.sql.execute.connection.result import Notice, Parameter, Result, type_of_parameter, value_of_parameter
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Execution
@@ -138,6 +139,7 @@ class _Computation:
     def __init__(self, function: _Function, last: Sequence[Datum], work: _Work, nesting: Nesting) -> None:
         self.function, self.last, self.work, self.nesting = function, last, work, nesting
         self.root = self.services = self
+        self.pace = work.pace
         self.catalog, self.session = function.catalog, function.session
         self.access = Access(function.catalog, function.session.current_user)
 
@@ -220,7 +222,7 @@ def computer(call: RoutineCall, catalog: Catalog, session: Session | None) -> Co
 
     def compute(arguments: Sequence[Any], parameters: Sequence[Any]) -> Any:
         last = (0,) * len(STATEMENT_VALUES) if function.is_fixed else parameters[-len(STATEMENT_VALUES) :]
-        running = _Computation(function, last, _Work(WORK_MAX, False), Nesting()).result(arguments)
+        running = _Computation(function, last, _Work(WORK_MAX, False, Pace()), Nesting()).result(arguments)
         try:
             with without_threads():
                 running.send(None)

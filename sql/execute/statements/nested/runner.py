@@ -25,13 +25,13 @@ from dsdb.sql.bind.statements.nested import KnownScalar, NestedStatement, nested
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError
 from dsdb.sql.errors.routines import TableInUseError
-from dsdb.sql.execute.calls.frame import WORK_MAX, Frame, no_query
-from dsdb.sql.execute.calls.pauses import commits_with_catalog, follow_catalog, leave_catalog, yield_now
+from dsdb.sql.execute.calls.frame import Frame, no_query
+from dsdb.sql.execute.calls.pauses import commits_with_catalog, follow_catalog, leave_catalog
 from dsdb.sql.execute.calls.restricted import check_unrestricted
 from dsdb.sql.execute.calls.subtransactions import InnerSavepoint
 from dsdb.sql.execute.catalog_views.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.connection.cursor import Cursor
-from dsdb.sql.execute.connection.nesting import Nesting
+from dsdb.sql.execute.connection.pace import PAUSE_COST, Pace
 from dsdb.sql.execute.connection.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
 from dsdb.sql.execute.context.catalog_moves import check_found
 from dsdb.sql.execute.context.notifications import ChannelPlan
@@ -62,13 +62,13 @@ from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 
-STATEMENT_WORK = 25
-"""The work of a statement, in turns of a loop."""
-PLANNING_WORK = 10
+STATEMENT_WORK = 125
+"""The work of a statement, as `Pace` counts it."""
+PLANNING_WORK = 50
 """The work of finding or making the plan of an expression."""
 INLINE_ITEMS_MAX = 20_000
 """Items of the arrays of an expression that is evaluated on the event loop.  Printing them takes some 10 ms."""
-ITEMS_PER_WORK = 100
+ITEMS_PER_WORK = 20
 LOOP_ROWS = (10, 50)
 """Rows that a loop computes first, and then at a time, as in PostgreSQL.  One that may commit takes one at a time."""
 
@@ -96,7 +96,7 @@ class NestedStatements:
             if known.compute is None:
                 return None
             values = known.values(parameters, session.statement_values())
-            if are_heavy(values) and not _take_long_arrays(values, frame.nesting):
+            if are_heavy(values) and not _take_long_arrays(values, frame.execution.pace):
                 return None
             return known.type, known.compute((), values)
         except SqlError as error:
@@ -107,7 +107,7 @@ class NestedStatements:
         self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], context: tuple[object, ...]
     ) -> KnownScalar:
         session = frame.execution.session
-        frame.nesting.work += PLANNING_WORK
+        frame.execution.pace.work += PLANNING_WORK
         inputs, session.inputs = session.inputs, frame.inputs
         try:
             cached = self._planner.plan(session, statement.parsed, parameters, frame.execution.root.catalog)
@@ -198,9 +198,9 @@ class NestedStatements:
         session, root = execution.session, execution.root
         if frame.store_rows is not None:
             await frame.store_rows()
-        nesting.work += STATEMENT_WORK
-        if nesting.work >= WORK_MAX:
-            await yield_now(nesting)
+        root.pace.work += STATEMENT_WORK
+        if root.pace.work >= PAUSE_COST:
+            await root.pace.pause()
         of_caller = session.inputs, session.next_runs, is_statement_heavy()
         session.inputs, session.next_runs = frame.inputs, ()
         try:
@@ -236,12 +236,12 @@ def _empty_query() -> ParsedStatement:
     return nested_statements("SELECT", is_variable=lambda parts: False)[0].parsed
 
 
-def _take_long_arrays(values: Sequence[Datum], nesting: Nesting) -> bool:
+def _take_long_arrays(values: Sequence[Datum], pace: Pace) -> bool:
     """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
     items = sum([len(value) for value in values if isinstance(value, tuple | ShapedArray)])
     if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if not isinstance(value, tuple | ShapedArray)]):
         return False
-    nesting.work += items // ITEMS_PER_WORK
+    pace.work += items // ITEMS_PER_WORK
     return True
 
 

@@ -1,0 +1,35 @@
+"""Keeps a sub-query with volatile calls tied to the outer rows that its text names.
+
+    FROM t, LATERAL (SELECT t.id AS m, random() AS r) q      draws once for each row of t, even if nothing uses m
+
+The planner runs a sub-query again for each outer row only if it names a column of that row.  Any rule may remove the last such name, with
+an unused output or a condition that is always true.  So the names are noted first, in a clause that no rule touches (`Select.runs_for`).
+"""
+
+from dataclasses import replace
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import column_for
+from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
+from dsdb.sql.bind.relational import Query, Relational, Select
+from dsdb.sql.bind.rewriting import column_names, columns_in, free_columns, nodes_in, transformed
+from dsdb.sql.plan.rewrites.context import Context
+
+
+def note_outer_rows(tree: Query, context: Context) -> Query:
+    """Return a statement's query in which each volatile sub-query lists the outer columns that it names."""
+
+    def noted(node: Relational) -> Relational:
+        if not isinstance(node, Query) or not (names := free_columns(node)) or not context.has_volatile(node):
+            return node
+        # An aggregate of an outer query reads rows that its sub-queries cannot see.
+        names -= column_names([each for each in nodes_in(node) if is_key_aggregate(each, names)])
+        found = columns_in([node])
+        return _running_for(node, tuple([column_for(name, found[name]) for name in sorted(names)]))
+
+    return transformed(tree, noted)
+
+
+def _running_for(query: Query, columns: tuple[exp.Expr, ...]) -> Query:
+    return replace(query, runs_for=columns) if isinstance(query, Select) else replace(query, left=_running_for(query.left, columns))
