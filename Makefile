@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives cliffs text-forms regress isolation applications figures bench everyday migrations crash damage chaos soak chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives rewrites cliffs text-forms regress isolation applications figures bench everyday migrations crash damage chaos soak chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -194,6 +194,10 @@ differential: $(STAMP)
 # make text-forms [MINUTES=5] [SEED=1]: the texts of all types, as literals and parameters, beside PostgreSQL
 text-forms: $(STAMP)
 	$(BIN)/python -m tests.differential.text_forms --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
+
+# make rewrites [MINUTES=5] [SEED=1]: queries whose values, errors or numbers of calls a rewrite could change
+rewrites: $(STAMP)
+	$(BIN)/python -m tests.differential.rewrites --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
 
 # make cliffs [MINUTES=5] [SEED=1] [ROWS=30000]: statements for which dsdb reads far more rows than PostgreSQL
 cliffs: $(STAMP)
