@@ -78,7 +78,7 @@ def _install_from_debian(names: list[str]) -> None:
 def _run(installer: list[str | Path], names: list[str]) -> None:
     if not shutil.which(installer[0]):
         raise NotInstalledError(f"{' '.join(names)} is missing, and installing it takes {installer[0]}")
-    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
+    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "DO_NOT_TRACK": "1"}
     done = subprocess.run([*installer, *names], env=environment, capture_output=True, text=True, check=False)
     if done.returncode:
         raise NotInstalledError(f"installing {' '.join(names)} failed: {(done.stderr or done.stdout).strip()[-300:]}")

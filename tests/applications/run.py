@@ -3,13 +3,15 @@
     scripts/NAME.py ─▶ an environment of its own ─▶ an empty database on PostgreSQL, then on node 3 of a cluster ─▶ a row of the table
 
 A script names its packages in its first lines (`packages`), takes a `postgresql://` URL, and exits with 0 if all is well.  OTHER_URLS in
-its environment has the URLs of the other nodes.  The exit code of this module is 1 if a script fails on dsdb and is not in LACKING, and
-else 2 if PostgreSQL, a script or a package is missing.  Each result also goes into the table of docs/guides/applications.md (`table`).
+its environment has the URLs of the other nodes, and PORT a free port.  The exit code of this module is 1 if a script fails on dsdb and is
+not in LACKING, and else 2 if PostgreSQL, a script or a package is missing.  Each result also goes into the table of
+docs/guides/applications.md (`table`).
 """
 
 import argparse
 import contextlib
 import os
+import socket
 import subprocess
 import sys
 import tempfile
@@ -55,6 +57,7 @@ TRIED_PACKAGES = {
     "gitea_issues": "gitea",
     "pgboss_queue": "pg-boss@10",
     "pgloader_sqlite": "pgloader",
+    "unleash_flags": "unleash-server@6",
 }
 """The package that a script tries, unless it is the first one from PyPI."""
 NO_TELEMETRY = {"DO_NOT_TRACK": "1", "DAGSTER_DISABLE_TELEMETRY": "1", "LANGSMITH_TRACING": "false"}
@@ -91,6 +94,8 @@ def run_script(name: str, python: Path, server: str, *others: str, programs: Seq
     path = os.pathsep.join([str(python.parent), str(find_programs()), *map(str, programs), os.environ["PATH"]])
     command, environment = [python, SCRIPTS / f"{name}.py", f"{server}/{name}"], {**os.environ, **NO_TELEMETRY, "PATH": path}
     environment["OTHER_URLS"] = " ".join(f"{other}/{name}" for other in others)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        environment["PORT"] = str(listener.getsockname()[1])
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="dsdb-application-") as folder:
         if (modules := python.parents[1] / "node_modules").exists():
