@@ -262,6 +262,31 @@ def test_changes_in_the_first_copy_and_from_elsewhere_are_left_out() -> None:
     trio.run(main)
 
 
+def test_values_that_both_servers_generate_are_computed_here() -> None:
+    columns = (("twice", INT4), ("id", INT4), ("n", INT4))
+
+    async def computed(_: pgoutput.Relation) -> set[str]:
+        return {"twice"}
+
+    async def apply(here: Subscriber, messages: Sequence[bytes]) -> None:
+        async with (await here.target()).opened() as target:
+            with suppress(SourceError):
+                await Applier(Stream(messages), target, (await here.progress()).tables, lambda: 10**15, computed).run()
+
+    async def main() -> None:
+        async with subscriber(*["id int, n int, twice int GENERATED ALWAYS AS (2 * n) STORED"] * 2) as here:
+            changes = [((1, None, (2, 1, 1)), (1, None, (4, 2, 2)), (1, (2, 1, 1), (6, 1, 3)), (1, (4, 2, 2), None))]
+            changes += [((2, None, (2, 1, 1)), (2, (None, 1, None), (10, 7, 5)))]
+            described = [relation(1, (0, 1, 2), columns), relation(2, (1,), columns)]
+            await apply(here, [*described, *transaction(10, *[change(*each) for some in changes for each in some])])
+            assert (await here.rows("TABLE t1"), await here.rows("TABLE t2")) == ([(1, 3, 6)], [(7, 5, 10)])
+            # Without that value, the rest of the key might find another row.
+            with pytest.raises(SqlError, match="is generated, but the source sends"):
+                await apply(here, [relation(1, (0, 1), columns), *transaction(20, change(1, (8, 1, None), None))])
+
+    trio.run(main)
+
+
 def test_only_triggers_for_replicas_fire_and_they_see_each_change() -> None:
     async def main() -> None:
         async with subscriber(f"{KEYED}, own serial") as here:

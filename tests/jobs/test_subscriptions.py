@@ -225,6 +225,21 @@ def test_partitions_are_followed_one_by_one_and_truncated_together(pair: Pair) -
         pair.catch_up("p1", "p2", "c")
 
 
+def test_a_new_partition_is_followed_without_a_refresh(pair: Pair) -> None:
+    pair.both("CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1)")
+    pair.subscribe("TABLE p")
+    attach = "ALTER TABLE p ATTACH PARTITION p2 FOR VALUES IN (2, 3)"
+    pair.source.execute(f"CREATE TABLE p2 (LIKE p INCLUDING ALL); INSERT INTO p2 VALUES (2); {attach}")
+    pair.source.execute("INSERT INTO p VALUES (1), (3)")
+    assert '"public.p2" is new in the publication' in pair.failure()
+    pair.here.execute(f"CREATE TABLE p2 (LIKE p INCLUDING ALL); {attach}")
+    pair.wait("state = 'following' AND tables = 2")
+    pair.catch_up("p")
+    pair.both("DROP TABLE p2; CREATE TABLE p2 PARTITION OF p DEFAULT")
+    pair.source.execute("INSERT INTO p VALUES (4)")
+    wait_for(lambda: pair.value("SELECT array_agg(id ORDER BY id) FROM p") == [1, 4], lambda: pair.shown("error"))
+
+
 def test_a_conflict_stops_it_until_somebody_acts(pair: Pair) -> None:
     pair.both("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1)")
     pair.subscribe(options="disable_on_error")

@@ -231,7 +231,7 @@ def _of_subscriber(migration: Migration) -> Iterator[tuple[str, str]]:
             raise
         files = ", and with copies of the certificates and the key that only its user can read" if "sslkey" in address else ""
         remedy = f"Add --target-from-source URL, with the address at which PostgreSQL reaches dsdb{files}."
-        yield f"PostgreSQL cannot connect to dsdb for the way back: {migration.cluster.hidden(error.reason)}", remedy
+        yield f"PostgreSQL cannot connect to dsdb for the way back: {' '.join(migration.cluster.hidden(error.reason).split())}", remedy
 
 
 def _of_finding_rows(source: Server, relations: Sequence[Relation]) -> Iterator[tuple[str, str]]:
