@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives rewrites cliffs text-forms regress isolation applications figures bench everyday migrations crash damage chaos soak chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives rewrites cliffs text-forms regress isolation applications figures bench everyday migrations crash damage chaos soak chain moving-site moves failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -132,6 +132,10 @@ chain: $(STAMP)
 # make moving-site [NODES=3] [SECONDS=10]: a Django site under load moves from PostgreSQL to dsdb and back
 moving-site: $(STAMP)
 	$(BIN)/python -m tests.migrate.moving_site $(if $(NODES),--nodes $(NODES)) $(if $(SECONDS),--seconds $(SECONDS))
+
+# make moves [MINUTES=10] [SEED=1] [POSTGRES="folder ..."]: generated lives of `dsdb migrate`, from the installed PostgreSQL and from 18
+moves: $(STAMP)
+	$(BIN)/python -m tests.migrate.lives $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(addprefix --postgres ,$(POSTGRES))
 
 # make ranges [RANGES=10000]: the cost of very many ranges
 ranges: $(STAMP)
