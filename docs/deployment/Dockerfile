@@ -1,12 +1,13 @@
 # From the root of the repository: docker build -f docs/deployment/Dockerfile -t dsdb .
 FROM python:3.12-slim
-RUN apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
+# `dsdb migrate` needs pg_dump.
+RUN apt-get update && apt-get install -y --no-install-recommends tini postgresql-client && rm -rf /var/lib/apt/lists/*
 COPY pyproject.toml README.md LICENSE /src/
 COPY dsdb /src/dsdb
 # dsdb/sql and dsdb/storage are links to these two.
 COPY sql /src/sql
 COPY storage /src/storage
-RUN pip install --no-cache-dir "/src[postgres]"
+RUN pip install --no-cache-dir "/src[kafka,postgres]"
 RUN useradd --uid 10001 --user-group --create-home dsdb && install -d -o dsdb -g dsdb -m 700 /var/lib/dsdb
 USER 10001:10001
 WORKDIR /var/lib/dsdb

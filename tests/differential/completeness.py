@@ -139,7 +139,7 @@ _INTRODUCTION = """\
 
 These relations, types, functions, settings and predefined roles of PostgreSQL 15 do not exist in dsdb. A comparison with PostgreSQL's
 catalogue writes this page (`python -m tests.differential.completeness`), and a test keeps it complete.
-[Limits](../limits.md#not-supported) lists the missing syntax.
+[Limits](../limits.md#not-supported) names the missing statements and clauses that applications use most.
 
 A call of an absent function gives `0A000` with the reason. *Calls* are the absent overloads of functions that exist. The functions behind
 operators, casts, indexes, aggregates and the forms of types, such as `int4pl` and `textin`, are absent too, and not listed.

@@ -98,7 +98,7 @@ def test_a_compacted_topic_keeps_exactly_the_rows_of_its_table(connection: Conne
     connection.execute(f"CREATE TABLE t (id INT, n INT, {columns}, PRIMARY KEY (id, {', '.join(names)})); CREATE TABLE u (id INT, n INT)")
     for table in ("t", "u"):
         connection.execute(f"INSERT INTO {table} (id, n) SELECT i, 0 FROM generate_series(0, 6) i")
-        connection.execute(f"CREATE CHANGEFEED {table} FOR TABLE {table} INTO 'kafka://{brokers}/{table}' WITH (tombstones true)")
+        connection.execute(f"CREATE CHANGEFEED {table} FOR TABLE {table} INTO 'kafka://{brokers}/{table}' WITH (tombstones)")
         connection.execute(f"UPDATE {table} SET n = 1 WHERE id = 5; DELETE FROM {table} WHERE id = 6")
     connection.execute("; ".join(f"UPDATE t SET k{at} = {new} WHERE id = {at}" for at, (_, new) in enumerate(spellings.values())))
     for table, count, deleted in (("t", 25, 6), ("u", 10, 1)):

@@ -91,6 +91,7 @@ def _options(parser: Parser) -> dict[str, str]:
             raise repeated_option()
         parser.take("=")
         truth = parser.take_one("TRUE", "FALSE")
+        truth = truth or ("true" if parser.peek() in (",", ")") else None)
         options[option] = truth or (str(parser.integer()) if parser.peek().isdecimal() else parser.string())
     parser.expect(")")
     return options
