@@ -62,3 +62,11 @@ async def test_the_control_functions_agree_with_a_replication_connection(scene: 
     await scene.sql.rows("SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
     behind = "SELECT slot_name, redo_lsn > restart_lsn, checkpoint_time >= now() FROM pg_control_checkpoint(), pg_replication_slots"
     assert await scene.sql.rows(behind) == ["s t t"]
+
+
+@on_a_node
+async def test_a_consumer_finds_that_it_owns_its_publication(scene: Scene) -> None:
+    await scene.sql.rows("CREATE PUBLICATION p; CREATE ROLE ann")
+    owns = "SELECT current_role, pg_get_userbyid(pubowner) = current_role FROM pg_publication"
+    await scene.sql.rows(f"CREATE VIEW v (name, owns) AS {owns}; GRANT SELECT ON v TO ann")
+    assert await scene.sql.rows(f"{owns}; SET ROLE ann; {owns}; TABLE v") == ["root t", "ann f", "ann f"]

@@ -16,7 +16,7 @@ from dsdb.sql.bind.scalars.records import call_on_row, whole_row
 from dsdb.sql.bind.scalars.session_formats import in_iso_style, text_parser
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
 from dsdb.sql.bind.scalars.variables import bind_variable
-from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.bind.stored.notes import current_notes, note_since
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     UndefinedColumnError,
@@ -58,8 +58,11 @@ def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder) -> exp.Expr | None:
-    """Bind a name that no column has: USER, SYSTEM_USER, the row of a table, or `t.f` for the call f(t)."""
+    """Bind a name that no column has: USER, CURRENT_ROLE, SYSTEM_USER, the row of a table, or `t.f` for the call f(t)."""
     if parts == ("user",) and not node.this.args.get("quoted"):
+        return binder.bind(exp.CurrentUser())
+    if parts == ("current_role",) and not node.this.args.get("quoted") and binder.scope.row_of(parts) is None:
+        note_since(5)
         return binder.bind(exp.CurrentUser())
     if parts == ("system_user",) and not node.this.args.get("quoted") and binder.scope.row_of(parts) is None:
         if (notes := current_notes()) is not None:

@@ -40,8 +40,8 @@ _SIGNATURES = """
     pg_current_wal_lsn() -> pg_lsn
     pg_current_wal_flush_lsn() -> pg_lsn
     pg_current_wal_insert_lsn() -> pg_lsn
-    CONTROL_CHECKPOINT() -> text since=4
-    CONTROL_SYSTEM() -> text since=4
+    CONTROL_CHECKPOINT() -> text since=5
+    CONTROL_SYSTEM() -> text since=5
     pg_stat_statements_reset() -> void
     pg_stat_reset() -> void since=4
     pg_stat_reset_single_table_counters(oid) -> void since=4
