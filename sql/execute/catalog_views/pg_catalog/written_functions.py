@@ -56,6 +56,8 @@ _SIGNATURES = {
         pg_sleep_until(timestamptz):void set_limit(float4):float4 timeofday():text""",
 }
 """A star marks a function that returns a set, and three dots a variadic one."""
+_SINCE = dict.fromkeys(("pg_control_checkpoint", "pg_control_system", "pg_snapshot_xip", "txid_snapshot_xip"), 5)
+"""Later functions get later oids, so that released ones keep theirs."""
 _SIGNATURE = re.compile(r"(\w+)\((.*?)(\.\.\.)?\):(\*?)(.+)")
 _TAKES_NULL = re.compile(r".*(_build_|populate_|_to_record).*|\w+(?<!multi)range|string_to_table|pg_collation_for")
 
@@ -87,5 +89,5 @@ def written_functions() -> Iterator[Overload]:
             kind=FunctionKind.SET if star else FunctionKind.SCALAR,
             strict=not _TAKES_NULL.fullmatch(name),
             volatility=volatility,
-            since=4,
+            since=_SINCE.get(name, 4),
         )
