@@ -43,7 +43,8 @@ def install(script: Path, environment: Path, conda: Path) -> None:
         subprocess.run([*uv, "venv", "--python", sys.executable, environment], check=True)
     _run([*uv, "pip", "install", "--compile-bytecode", "--python", environment / "bin" / "python"], packages["needs"])
     if names := packages.get("npm"):
-        _run(["npm", "install", "--no-audit", "--no-fund", "--prefix", environment], names)
+        # The scripts of some packages report each installation.
+        _run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", environment], names)
 
 
 def installed_version(script: Path, package: str, environment: Path, conda: Path) -> str:
@@ -78,7 +79,7 @@ def _install_from_debian(names: list[str]) -> None:
 def _run(installer: list[str | Path], names: list[str]) -> None:
     if not shutil.which(installer[0]):
         raise NotInstalledError(f"{' '.join(names)} is missing, and installing it takes {installer[0]}")
-    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "DO_NOT_TRACK": "1"}
+    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     done = subprocess.run([*installer, *names], env=environment, capture_output=True, text=True, check=False)
     if done.returncode:
         raise NotInstalledError(f"installing {' '.join(names)} failed: {(done.stderr or done.stdout).strip()[-300:]}")
