@@ -290,7 +290,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
             while True:
                 await self._receive()
                 if self._is_at_end or self._fault is not None:
-                    if self.session.running_id:
+                    if self.session.running_id and self.session.state.settings["cancel_on_disconnect"] == "on":
                         self.session.interrupt(None)
                     return
                 if not self.session.running_id or self.is_reading_input or self._is_inbox_full:

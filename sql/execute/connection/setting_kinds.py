@@ -208,6 +208,7 @@ SETTINGS: Mapping[str, Setting] = {
     "application_name": Setting("", "Free text: what the client calls itself."),
     "array_nulls": _only("on", "NULL in the text of an array is no value.", "bool"),
     "bytea_output": Setting("hex", "How BYTEA is written as text: hex or escape.", "enum", words=("escape", "hex")),
+    "cancel_on_disconnect": _bool("on", "off: a text runs to its end although its client has left, unless it must send rows."),
     "check_function_bodies": _bool("on", "Whether CREATE FUNCTION and CREATE PROCEDURE check the body."),
     "check_immutability": _bool(
         "on", "off: new indexes and generated columns may depend on the time zone, and are computed in UTC. For dumps."
