@@ -26,13 +26,13 @@ class SlotWatch:
     """`cleanup` runs its steps, at the node that leads the system range."""
 
     def __init__(self, begin: Callable[[], Transaction], holds: VersionHolds, is_leader: Callable[[], bool]) -> None:
-        self._begin, self._holds, self._is_leader = begin, holds, is_leader
+        self._begin, self._holds, self.is_leader = begin, holds, is_leader
         self._slots: Sequence[WatchedSlot] = ()
 
     @property
     def slots(self) -> Sequence[WatchedSlot]:
         """The slots as last read; none while another node leads the system range.  May be read from another thread."""
-        return self._slots if self._is_leader() else ()
+        return self._slots if self.is_leader() else ()
 
     async def step(self) -> None:
         """Look at all slots.  Raises PortError."""

@@ -74,6 +74,16 @@ class PostgresPublisher:
         )
         return lsn_number(lsn or "0/0"), int(now_us or 0)
 
+    async def unpublished(self, publication: str) -> list[tuple[str, str]]:
+        """Return the schema and name of each table of users that stores logged rows, and that a publication lacks."""
+        rows = await self._query(
+            "SELECT n.nspname, c.relname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace "
+            "WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' "
+            "AND c.oid NOT IN (SELECT objid FROM pg_catalog.pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e') "
+            f"EXCEPT SELECT schemaname, tablename FROM pg_catalog.pg_publication_tables WHERE pubname = {_text(publication)} ORDER BY 1, 2"
+        )
+        return [(schema or "", name or "") for schema, name in rows]
+
     async def publications(self) -> list[str]:
         """Return the names of its publications."""
         return [name or "" for [name] in await self._query("SELECT pubname FROM pg_catalog.pg_publication")]

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import re
 import signal
 import socket
 import subprocess
@@ -88,7 +89,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Postgres
             postgres = exits.enter_context(PostgresServer(settings=LOGICAL | {"TimeZone": "Europe/Berlin"}))
         except NoPostgresError as error:
             pytest.skip(str(error))
-        cluster = ProcessCluster(tmp_path_factory.mktemp("node"), nodes=1)
+        cluster = ProcessCluster(tmp_path_factory.mktemp("node"), nodes=1, http=True)
         exits.callback(cluster.kill)
         yield postgres, cluster
 
@@ -209,8 +210,9 @@ def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
     assert "has not followed" in move.migrate("--switch-back", code=1)
     move.migrate("--finish")
     assert run(target, "SELECT body FROM notes ORDER BY id") == [("first",), ("second",), ("third",), ("fourth",)]
-    assert move.remains(source) == move.remains(target) == []
+    assert (move.remains(source), move.remains(target)) == (["schema", "trigger"], [])
     assert run(source, "SHOW transaction_read_only") == [("on",)]
+    assert refuses_writes(source)
 
 
 def test_postgres_opens_with_the_changes_that_it_has_when_dsdb_is_lost(move: Move) -> None:
@@ -236,14 +238,15 @@ def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move
     run(move.source, f"{change}; INSERT INTO tags VALUES ('new'); UPDATE notes SET seen = true")
     assert "only PostgreSQL has: CREATE TABLE public.tags" in move.migrate("--switch", code=1)
     run(move.target, f"{WRITE} SET ROLE postgres; {change}")
-    assert "does not yet follow all tables" in move.migrate("--switch", PATIENT, code=1)
+    assert "Not followed: public.tags." in move.migrate("--switch", PATIENT, code=1)
     # An interrupted run has published the table, and the subscription does not know it.
     [(name,)] = run(move.source, "SELECT pubname FROM pg_publication")
     run(move.source, f"ALTER PUBLICATION {name} ADD TABLE tags")
-    assert "does not yet follow all tables" in move.migrate("--switch", PATIENT, code=1)
+    assert "Not followed: public.tags." in move.migrate("--switch", PATIENT, code=1)
     assert "2 rows in 2 tables" in move.migrate()
     run(move.target, f"{WRITE} UPDATE notes SET body = 'other'")
     assert "public.notes: (id) = (1) has other values" in move.migrate(code=1)
+    run(move.target, f"{WRITE} UPDATE notes SET body = 'first'")
 
     # Only the pause meets the value that dsdb cannot hold.
     change = "CREATE UNLOGGED TABLE cache (n numeric(5, 2))"
@@ -285,12 +288,14 @@ def test_the_command_resumes_after_an_interruption_at_each_change(move: Move, mo
         if is_dead:
             raise KeyboardInterrupt
         found = rows(server, statement, parameters)
-        is_change = statement.startswith(("CREATE", "ALTER", "DROP", "SELECT pg_create", "SELECT pg_drop")) and "trial" not in statement
+        is_change = statement.startswith(("CREATE", "ALTER", "DROP", "COMMIT", "SELECT pg_create", "SELECT pg_drop"))
+        # These differ in each run, and change nothing that a later one relies on.
+        statement = re.sub(r"(?<=ready_)\w+|(?<=paused_)\w+|SET dsdb_migrate\.(?:answer|comparison) .*", "", statement)
         assert server._connection is not None
         is_durable = server._connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE
         key = (server.name, previous[0] if statement == "COMMIT" else statement)
         previous[0] = statement
-        if (is_change or statement == "COMMIT") and is_durable and key not in sent:
+        if is_change and "trial" not in statement and is_durable and key not in sent:
             sent.add(key)
             is_dead = True
         return found
@@ -383,7 +388,7 @@ def test_the_fence_ends_writers_that_are_no_clients(move: Move) -> None:
         with contextlib.closing(psycopg.connect(move.source, replication="database", cursor_factory=psycopg.ClientCursor)) as worker:
             worker.autocommit = True
             worker.execute("BEGIN; INSERT INTO notes (body) VALUES ('late')")
-            fence.close(float("inf"))
+            fence.close()
             with pytest.raises(psycopg.OperationalError):
                 worker.execute("COMMIT")
 

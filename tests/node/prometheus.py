@@ -112,7 +112,7 @@ class Prometheus:
 
 def _subject(labels: Labels) -> str:
     found = dict(labels)
-    return next(filter(None, map(found.get, ("changefeed", "subscription", "slot", "schedule", "instance"))), "cluster")
+    return next(filter(None, map(found.get, ("changefeed", "subscription", "slot", "schedule", "database", "instance"))), "cluster")
 
 
 def _written(labels: Labels) -> str:

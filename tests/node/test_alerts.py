@@ -230,6 +230,29 @@ async def test_subscriptions_that_lag_or_fail(host: Host, tmp_path: Path) -> Non
 
 
 @on_one_node
+async def test_migrations_that_miss_tables_or_have_no_way_back(host: Host, tmp_path: Path) -> None:
+    services = host.parts.services
+    await run(host, "CREATE DATABASE inward")
+    await run(host, """ALTER DATABASE inward SET dsdb_migrate.state = '{"name": "m"}'""")
+    await run(host, """ALTER DATABASE postgres SET dsdb_migrate.state = 'whatever its owner likes'""")
+    await run(host, "CREATE PUBLICATION back FOR TABLE t; CREATE TABLE accepted (n INT); CREATE UNLOGGED TABLE cache (n INT)")
+    state = """ALTER DATABASE defaultdb SET dsdb_migrate.state = '{"name": "back", "dsdb_leads": true, "left_out": ["public.accepted"]}'"""
+    await run(host, state)
+    prometheus, alerts = Prometheus([host]), ("DsdbMigrationMissesTables", "DsdbWayBackStuck")
+    await trio.sleep(3)
+    prometheus.scrape(minutes=3)
+    assert prometheus.firing(*alerts) == {"DsdbWayBackStuck": ["defaultdb"]}
+
+    await run(host, "CREATE TABLE next_month (n INT)")
+    now_us, txn, inward = services.now(), services.begin(), services.catalogs.newest.database("inward").database_id
+    put_row(txn, Subscription(1, inward, "m", 0, "", "", ("m",), "m", now_us, node_id=9, report=Report(unpublished=("public.new",))))
+    await txn.commit()
+    await trio.sleep(3)
+    prometheus.scrape(minutes=3)
+    assert prometheus.firing(alerts[0]) == {"DsdbMigrationMissesTables": ["defaultdb", "inward"]}
+
+
+@on_one_node
 async def test_the_other_rules_fire_at_their_limits(host: Host, tmp_path: Path) -> None:
     """Other tests cause these troubles, and check their counters."""
     for alert, name, bearable, too_much in (

@@ -6,6 +6,8 @@
     stream, publication    a publication, its slot and its subscription; which tables the publication lists
     uncarried              what logical replication does not carry: sequences, large objects, materialized views, unlogged tables
     checksums              compares tables while one side is being written
+    answer, outline        may I switch now?  notices changed definitions
+    roles, role_facts      compares and carries roles, passwords, settings and rights
     switch, fence          moves the writes from one server to the other; keeps writers out of a database
     migration, servers     the state, which the target database keeps; connections
     relations, progress    lists of tables and columns; bars

@@ -5,33 +5,50 @@ import time
 from collections.abc import Sequence
 
 import click
+import msgspec
 
-from dsdb.cli.migrate.check import Finding, check, of_tables
-from dsdb.cli.migrate.checksums import TableComparison
+from dsdb.cli.migrate.answer import Comparing, Inquiry, Line, Wishes, is_yes, require, show
+from dsdb.cli.migrate.check import Finding, check
 from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.loading import load
-from dsdb.cli.migrate.migration import Migration
+from dsdb.cli.migrate.migration import COMPARISON_SETTING, Migration
 from dsdb.cli.migrate.progress import progress
-from dsdb.cli.migrate.relations import Columns, Relation, columns_of, relations_of
-from dsdb.cli.migrate.schema import compare_schemas, dump_schema
+from dsdb.cli.migrate.relations import Relation
+from dsdb.cli.migrate.roles import Roles, RolesRefusedError
+from dsdb.cli.migrate.schema import dump_schema
 from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
-from dsdb.cli.migrate.stream import Stream
-from dsdb.cli.migrate.switch import Switch, settle, stream_of
+from dsdb.cli.migrate.stream import Stream, StreamError, stream_of
+from dsdb.cli.migrate.switch import LAG_TRIES, Switch, carry_roles, fence_of, settle
 from dsdb.cli.migrate.uncarried import advance_sequences_past_rows
+from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, LAG_MAX_S, RUN_AGAIN, Answer, Topic, Verdict
+from dsdb.sql.text.names import quoted_text
 from dsdb.sql.text.plurals import counted
 
 _WATCH_S = 2.0
+_RENEW_S, _HOLDS_S = 8.0, 20.0
+"""How often `watch` stores an answer that has not changed, and for how long the console trusts it."""
 
 
-def check_only(migration: Migration) -> None:
-    """Print what would not move.  Raises MigrationError if something blocks the migration."""
+def check_only(migration: Migration, wishes: Wishes) -> None:
+    """Print what would not move, or whether a migration that has begun may switch.  Raises MigrationError if it may not."""
     migration.read_state()
-    if migration.has_begun:
-        compare_schemas(migration, is_recorded=False)
-        click.echo(f"The migration has begun, {migration.leader.name} leads, and the schemas agree.")
-        return
-    _checked_schema(migration)
-    click.echo("The database can move.")
+    if not migration.has_begun:
+        _checked_schema(migration)
+        click.echo("The database can move.")
+    elif migration.state.is_switching:
+        raise MigrationError("a switch is under way, or was interrupted", hint=f"Wait for its end. If none runs: {RUN_AGAIN}")
+    elif not migration.state.is_followed:
+        click.echo(f"{migration.leader.name} leads, and {migration.follower.name} does not follow.")
+    else:
+        require(_answer(migration, Inquiry(migration, wishes, is_locked=False), Comparing.UNLESS_LONG))
+
+
+def _answer(migration: Migration, inquiry: Inquiry, comparing: Comparing, *, lag_tries: int = 3) -> list[Line]:
+    """Ask whether the migration may switch, and tell both the user and the console."""
+    lines = inquiry.ask(comparing, lag_tries=lag_tries)
+    show(migration, lines)
+    inquiry.store(lines)
+    return lines
 
 
 def _checked_schema(migration: Migration) -> list[str]:
@@ -53,62 +70,123 @@ def _report(findings: Sequence[Finding]) -> None:
         raise MigrationError(f"the database cannot move yet: {counted(problems, 'problem')}")
 
 
-def copy_and_compare(migration: Migration, *, accepts_schema: bool) -> None:
+def copy_and_compare(migration: Migration, wishes: Wishes, *, copied_again: Sequence[str] = (), restarts_way_back: bool = False) -> None:
     """Begin or resume the migration, and go on until the follower has caught up and is equal.  Raises MigrationError."""
     migration.read_state()
+    if copied_again or restarts_way_back:
+        _require_begun(migration)
     if not migration.has_begun:
-        load(migration, _checked_schema(migration))
+        _begin(migration)
     settle(migration)
-    leader, follower, stream = migration.leader, migration.follower, stream_of(migration)
+    leader, follower = migration.leader, migration.follower
     if not migration.state.is_followed:
         click.echo(f"{leader.name} leads, and {follower.name} does not follow.")
         return
-    compare_schemas(migration, accept=accepts_schema)
-    tables = [one for one in migration.shared_relations() if one.is_replicated]
-    names = {table.name for table in tables}
-    _report([finding for finding in _of_shared_tables(migration) if finding.is_blocking])
+    if restarts_way_back:
+        copied_again = [*copied_again, *_restart_way_back(migration, wishes)]
+    inquiry = Inquiry(migration, wishes, is_locked=True)
+    with contextlib.suppress(RolesRefusedError):  # the answer shows it
+        carry_roles(inquiry)
+    if is_yes([inquiry.of_schema()]):
+        _copy(migration, inquiry, copied_again)
+    lines = _answer(migration, inquiry, Comparing.ALWAYS)
+    # The run has succeeded if the follower is equal, also if a switch needs more.
+    if not is_yes([line for line in lines if line.point.topic is Topic.ROWS]):
+        require(lines)
+    if is_yes(lines):
+        click.echo("Next: --finish, or --switch-back." if leader.is_dsdb else "Next: --switch, or --give-up.")
+
+
+def _require_begun(migration: Migration) -> None:
+    if not migration.has_begun:
+        raise MigrationError(f"no migration to {migration.target} has begun", hint="Run dsdb migrate without options first.")
+
+
+def _begin(migration: Migration) -> None:
+    roles = Roles(migration)
+    # Before the dump, so that no later change counts as an intended difference.
+    before = roles.read(migration.source)
+    load(migration, _checked_schema(migration))
+    roles.remember(before, roles.read(migration.target))
+
+
+def _restart_way_back(migration: Migration, wishes: Wishes) -> list[str]:
+    """Leave out the changes that PostgreSQL has not applied, and return the tables that may lack some."""
+    if not migration.state.dsdb_leads:
+        raise MigrationError("PostgreSQL takes the writes, so there is no way back yet", hint=RUN_AGAIN)
+    inquiry = Inquiry(migration, wishes, is_locked=True)
+    if not is_yes([schema := inquiry.of_schema()]):
+        show(migration, [schema])
+        require([schema])
+    migration.store(COMPARISON_SETTING, None)
+    inquiry.stream.prepare(inquiry.tables())
+    inquiry.stream.enable()
+    inquiry.ask(Comparing.ALWAYS, lag_tries=1)
+    return inquiry.doubtful_tables
+
+
+def _copy(migration: Migration, inquiry: Inquiry, copied_again: Sequence[str]) -> None:
+    """Let the follower get all tables, and wait until it has caught up."""
+    stream, tables, fence = inquiry.stream, inquiry.tables(), Fence(migration.follower)
+    if fence.is_closed():
+        fence.add_triggers()
+    if again := {name for text in copied_again for name in _tables_named(migration.leader, tables, text)}:
+        migration.store(COMPARISON_SETTING, None)
+        kept = set(stream.filled(stream.unfollowed(tables))) - again
+        stream.empty([table for table in tables if table.name not in kept], again)
+    filled = stream.filled(stream.unfollowed(tables))  # the answer asks whether these rows may be replaced
+    tables = [table for table in tables if table.name not in filled]
     stream.start(tables)
-    stream.wait_copied(tables)
-    migration.close()  # the source may have restarted meanwhile
-    with progress("Catching up") as report:
-        stream.catch_up(report)
-    click.echo(f"{follower.name} has copied {counted(len(tables), 'table')}, and follows with a lag of {stream.catch_up():.1f} s.")
-    for left_out in [one.name for one in relations_of(leader) if one.is_replicated and one.name not in names]:
-        click.echo(f"NOTE: {left_out} does not move, because {follower.name} has no such table.")
-    _compare(migration, stream, tables)
-    click.echo("Next: --finish, or --switch-back." if leader.is_dsdb else "Next: --switch, or --give-up.")
+    with contextlib.suppress(StreamError):  # the answer meets it again
+        stream.wait_copied(tables)
+        migration.close()  # the source may have restarted meanwhile
+        with progress("Catching up") as report:
+            stream.catch_up(report)
+        click.echo(f"{migration.follower.name} has copied {counted(len(tables), 'table')}.")
 
 
-def _of_shared_tables(migration: Migration) -> list[Finding]:
-    names = {one.name for one in relations_of(migration.target)}
-    return of_tables(migration.source, [one for one in relations_of(migration.source) if one.name in names])
+def _tables_named(leader: Server, tables: Sequence[Relation], text: str) -> list[str]:
+    """Return the table of a name as SQL writes it, or its partitions."""
+    with leader.transaction(is_trial=True):
+        leader.rows("SET LOCAL search_path = public")
+        named = f"to_regclass({quoted_text(text)})"
+        oids = leader.column(f"SELECT {named}::oid UNION SELECT relid::oid FROM pg_partition_tree({named})")
+    if not (names := [table.name for table in tables if table.oid in oids]):
+        hint = "Name a table that both servers have, such as public.users. Unlogged tables are copied at each switch."
+        raise MigrationError(f"{text} is not a table that is followed", hint=hint)
+    return names
 
 
-def _compare(migration: Migration, stream: Stream, tables: Sequence[Relation]) -> None:
-    leader, follower = migration.leader, migration.follower
-    columns, rows, busy_rows, differences = columns_of(leader), 0, 0, []
-    done, total = 0, sum(table.estimated_rows + 1 for table in tables)
-    with progress("Comparing checksums") as report:
-        for table in tables:
-            report(done, total, table.name)
-            found = TableComparison(
-                table.name, columns.get(table.oid, Columns()), leader=leader, follower=follower, catch_up=stream.catch_up
-            ).run()
-            done, rows, busy_rows = done + table.estimated_rows + 1, rows + found.rows, busy_rows + found.busy_rows
-            differences += [f"{table.name}: {difference}" for difference in found.differences]
-    if differences:
-        hint = f"Somebody may have written to {follower.name}. Correct its rows, or give up and begin again. Do not switch."
-        raise MigrationError("\n  ".join(["the tables differ, for example:", *differences]), hint=hint)
-    busy = f", except for {counted(busy_rows, 'row')} that changed too often to be compared" if busy_rows else ""
-    click.echo(f"Checksums are equal: {counted(rows, 'row')} in {counted(len(tables), 'table')}{busy}.")
+def watch(migration: Migration, wishes: Wishes) -> None:
+    """Print the lag, and the answer whenever it changes, until the migration ends.  Another command may switch meanwhile."""
+    try:
+        _keep_asking(migration, wishes)
+    finally:
+        migration.close()  # an interruption may have left the sessions in any state
+        with contextlib.suppress(ServerError):
+            if (last := migration.stored(ANSWER_SETTING, Answer)) is not None:
+                migration.store(ANSWER_SETTING, msgspec.structs.replace(last, until_us=last.at_us))
 
 
-def watch(migration: Migration) -> None:
-    """Print the lag, or why there is none, until the migration ends.  Another command may switch meanwhile."""
+def _keep_asking(migration: Migration, wishes: Wishes) -> None:
+    inquiries, last, stored_at = dict[object, Inquiry](), list[tuple[Verdict, str]](), 0.0
     while migration.has_begun and migration.state.is_followed:
+        state = migration.state
         try:
-            with progress("Catching up") as report:
-                said = f"{migration.follower.name} follows with a lag of {stream_of(migration).catch_up(report):.1f} s."
+            if state not in inquiries:
+                inquiries = {state: Inquiry(migration, wishes, is_locked=False)}
+            lines = [] if state.is_switching else inquiries[state].ask(Comparing.NEVER)
+            verdicts = [(line.point.verdict, line.point.next_step) for line in lines]
+            migration.read_state()
+            if not lines or not migration.has_begun or migration.state != state:
+                said = "A switch is under way." if state.is_switching else "Another command works on the migration."
+            else:
+                if verdicts != last:
+                    show(migration, lines)
+                if verdicts != last or time.monotonic() - stored_at > _RENEW_S:
+                    inquiries[state].store(lines, holds_s=_HOLDS_S)
+                    last, stored_at = verdicts, time.monotonic()
+                said = next(" ".join([line.point.finding, *line.details]) for line in lines if line.point.topic is Topic.LAG)
         except MigrationError as error:
             said = str(error)
         click.echo(f"{time.strftime('%H:%M:%S')} {said}")
@@ -117,26 +195,28 @@ def watch(migration: Migration) -> None:
             migration.read_state()
 
 
-def switch(migration: Migration, *, to_dsdb: bool, has_way_back: bool, pause_limit_s: float, accepts_schema: bool) -> None:
-    """Make one server the leader, unless it is.  Raises MigrationError."""
+def switch(migration: Migration, wishes: Wishes, *, to_dsdb: bool) -> None:
+    """Make one server the leader, unless it is, and see that the other one follows.  Raises MigrationError."""
     migration.read_state()
-    if not migration.has_begun:
-        raise MigrationError(f"no migration to {migration.target} has begun", hint="Run dsdb migrate without options first.")
+    _require_begun(migration)
     settle(migration)
     if migration.state.dsdb_leads != to_dsdb:
-        if not migration.state.is_followed:
-            hint = "The switch was made with --no-way-back. Copy the database with pg_dump instead."
-            raise MigrationError(f"{migration.follower.name} has not followed since the switch", hint=hint)
-        if to_dsdb:
-            _report([finding for finding in _of_shared_tables(migration) if finding.is_blocking or has_way_back])
-        paused_s = Switch(migration, has_way_back=has_way_back, pause_limit_s=pause_limit_s, accepts_schema=accepts_schema).run()
-        click.echo(f"Writes paused for {paused_s:.2f} s.")
+        inquiry = Inquiry(migration, wishes, is_locked=True)
+        require(_answer(migration, inquiry, Comparing.UNLESS_LONG, lag_tries=LAG_TRIES))
+        click.echo(f"Writes paused for {Switch(migration, inquiry).run():.2f} s.")
+    leader, follower = migration.leader, migration.follower
+    if migration.state.is_followed:
+        try:
+            with progress("Checking the way back") as report:
+                stream_of(migration).catch_up(report, lag_max_s=max(LAG_MAX_S, wishes.pause_limit_s))
+        except MigrationError as error:
+            raise MigrationError(f"{leader} takes the writes now, but the way back is stuck: {error}", hint=error.hint) from None
     follows = "follows" if migration.state.is_followed else "does not follow"
-    click.echo(f"{migration.leader} takes the writes now. {migration.follower.name} is read-only, and {follows}.")
+    click.echo(f"{leader} takes the writes now. {follower.name} is read-only, and {follows}.")
 
 
 def finish(migration: Migration) -> None:
-    """End the way back.  PostgreSQL stays read-only by default, for clients that still name it.  Raises MigrationError."""
+    """End the way back.  PostgreSQL keeps refusing writes, for clients that still name it.  Raises MigrationError."""
     migration.read_state()
     if not migration.has_begun:
         click.echo(f"No migration to {migration.target} is under way.")
@@ -147,14 +227,14 @@ def finish(migration: Migration) -> None:
     migration.save(is_followed=False, is_switching=False, is_decided=False)
     stream_of(migration).remove()
     _remove_fence(migration.target)
-    _remove_fence(migration.source)
+    Fence(migration.source).leave_behind()
     migration.forget()
     click.echo("The migration is finished. PostgreSQL's database is read-only, and no longer follows.")
 
 
 def give_up(migration: Migration, *, is_forced: bool) -> None:
     """Remove all that the migration has made at the source.  is_forced: also if dsdb leads or does not answer.  Raises MigrationError."""
-    source, fence = migration.source, Fence(migration.source)
+    source = migration.source
     try:
         migration.read_state()
         answers = True
@@ -163,6 +243,8 @@ def give_up(migration: Migration, *, is_forced: bool) -> None:
         answers = False
     if answers:
         settle(migration)
+    fence = fence_of(migration, source)
+    fence.disarm()
     has_moved = fence.is_closed() or (migration.has_begun and migration.state.dsdb_leads)
     if has_moved and not is_forced:
         hint = "Run --switch-back first. If dsdb is lost, --give-up --force opens PostgreSQL with the changes that it has received."
@@ -178,7 +260,7 @@ def give_up(migration: Migration, *, is_forced: bool) -> None:
     inward.remove_publication()
     if has_moved:
         advance_sequences_past_rows(source)
-        fence.open(stays_read_only=migration.state.is_read_only)
+        fence.open()
         click.echo("PostgreSQL takes the writes again.")
     _remove_fence(source)
     click.echo("PostgreSQL has no slot or publication of this migration.")
@@ -199,4 +281,4 @@ def _close_target(migration: Migration) -> None:
     """Stop the writes at dsdb, so that the two servers do not both take some."""
     fence = Fence(migration.target)
     fence.prepare()
-    fence.close(float("inf"))
+    fence.close()

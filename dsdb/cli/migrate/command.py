@@ -9,9 +9,11 @@ from collections.abc import Iterator
 from typing import NoReturn
 
 import click
+import msgspec
 
 from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.migrate import actions
+from dsdb.cli.migrate.answer import Wishes
 from dsdb.cli.migrate.migration import Migration
 from dsdb.cli.migrate.servers import MigrationError, Server, ServerError, libpq_form
 from dsdb.cli.operator_session import EXIT_INTERRUPTED, EXIT_NO_ANSWER, EXIT_REFUSED
@@ -19,7 +21,7 @@ from dsdb.driver.errors import InterfaceError
 from dsdb.sql.errors import SqlError
 
 PAUSE_LIMIT_S = 5.0
-_ACTIONS = ("check", "follow", "switch", "switch_back", "finish", "give_up")
+_ACTIONS = ("check", "follow", "switch", "switch_back", "restart_way_back", "finish", "give_up")
 _WITH_PASSWORD = re.compile(r"://[^/@]*:[^/]*@|password\s*=")
 
 
@@ -36,8 +38,10 @@ def _patterns(_: click.Context, __: click.Parameter, patterns: tuple[str, ...]) 
 @click.command("migrate")
 @click.argument("source")
 @click.argument("target")
-@click.option("--check", is_flag=True, help="Change nothing, and list all that would not move.")
-@click.option("--follow", is_flag=True, help="After the comparison, show the lag until Ctrl-C.")
+@click.option("--check", is_flag=True, help="List all that would not move. Once the move has begun: may I switch now?")
+@click.option("--follow", is_flag=True, help="After the comparison, show the lag and keep the console's answer current, until Ctrl-C.")
+@click.option("--copy-again", multiple=True, metavar="TABLE", help="Replace the rows of a table at the server that follows.")
+@click.option("--restart-way-back", is_flag=True, help="Skip what PostgreSQL cannot apply, and copy the tables that differ again.")
 @click.option("--switch", is_flag=True, help="Move the writes to dsdb.")
 @click.option("--switch-back", is_flag=True, help="Move the writes to PostgreSQL again.")
 @click.option("--finish", is_flag=True, help="After the switch: end the way back.")
@@ -60,6 +64,7 @@ def _patterns(_: click.Context, __: click.Parameter, patterns: tuple[str, ...]) 
 def migrate_command(
     source: str,
     target: str,
+    copy_again: tuple[str, ...],
     force: bool,
     way_back: bool,
     pause_limit: float,
@@ -81,6 +86,8 @@ def migrate_command(
         raise click.UsageError(f"{' and '.join('--' + name.replace('_', '-') for name in chosen)} cannot be combined")
     if force and not flags["give_up"]:
         raise click.UsageError("--force belongs to --give-up")
+    if copy_again and chosen not in ([], ["follow"], ["restart_way_back"]):
+        raise click.UsageError(f"--copy-again and --{chosen[0].replace('_', '-')} cannot be combined")
     if source.startswith("dsdb://"):
         raise click.UsageError("SOURCE is a URL of dsdb. Name PostgreSQL first, also for --switch-back")
     if any(_WITH_PASSWORD.search(url or "") for url in (source, target, source_from_target, target_from_source)):
@@ -89,22 +96,21 @@ def migrate_command(
         postgres = exits.enter_context(contextlib.closing(Server(libpq_form(source), is_dsdb=False, seen_by_peer=source_from_target)))
         dsdb = Server(libpq_form(target), is_dsdb=True, seen_by_peer=target_from_source and libpq_form(target_from_source))
         migration = exits.enter_context(contextlib.closing(Migration(postgres, dsdb, skip)))
+        wishes = Wishes(has_way_back=way_back, pause_limit_s=pause_limit, accepts_schema=accept_schema)
         if flags["check"]:
-            actions.check_only(migration)
+            actions.check_only(migration, wishes)
             return
         with migration.locked():
             if flags["switch"] or flags["switch_back"]:
-                actions.switch(
-                    migration, to_dsdb=flags["switch"], has_way_back=way_back, pause_limit_s=pause_limit, accepts_schema=accept_schema
-                )
+                actions.switch(migration, wishes, to_dsdb=flags["switch"])
             elif flags["finish"]:
                 actions.finish(migration)
             elif flags["give_up"]:
                 actions.give_up(migration, is_forced=force)
             else:
-                actions.copy_and_compare(migration, accepts_schema=accept_schema)
+                actions.copy_and_compare(migration, wishes, copied_again=copy_again, restarts_way_back=flags["restart_way_back"])
         if flags["follow"]:
-            actions.watch(migration)
+            actions.watch(migration, msgspec.structs.replace(wishes, accepts_schema=False))
 
 
 @contextlib.contextmanager

@@ -15,7 +15,7 @@ _SERVER_SETTINGS = (
 )
 """Settings of the source's configuration files that change what applications see.  They become settings of the database."""
 _LISTS_OF_NAMES = ("search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries")
-_ATTRIBUTES = {
+ATTRIBUTES = {
     "rolsuper": "SUPERUSER",
     "rolcreaterole": "CREATEROLE",
     "rolcreatedb": "CREATEDB",
@@ -53,7 +53,7 @@ def role_statements(source: Server, existing: Collection[str]) -> Iterator[str]:
         if comment is not None:
             yield f"COMMENT ON ROLE {quoted_name(name)} IS {quoted_text(comment)}"
         for setting in role["rolconfig"] or ():
-            yield f"ALTER ROLE {quoted_name(name)} {_set_clause(setting)}"
+            yield f"ALTER ROLE {quoted_name(name)} {set_clause(setting)}"
     for (group, member), options in memberships(source).items():
         if group in new or member in new:
             yield f"GRANT {quoted_name(group)} TO {quoted_name(member)}{' WITH ' if options else ''}{', '.join(options)}"
@@ -82,7 +82,7 @@ def memberships(server: Server) -> dict[tuple[str, str], tuple[str, ...]]:
 
 def _role_options(role: dict[str, Any], password_hash: str) -> Iterator[str]:
     yield "INHERIT" if role["rolinherit"] else "NOINHERIT"
-    yield from (word for column, word in _ATTRIBUTES.items() if role[column] and not (word == "REPLICATION" and role["rolsuper"]))
+    yield from (word for column, word in ATTRIBUTES.items() if role[column] and not (word == "REPLICATION" and role["rolsuper"]))
     if role["rolconnlimit"] >= 0:
         yield f"CONNECTION LIMIT {role['rolconnlimit']}"
     if role["rolvaliduntil"] is not None:
@@ -91,7 +91,7 @@ def _role_options(role: dict[str, Any], password_hash: str) -> Iterator[str]:
         yield f"PASSWORD {quoted_text(password_hash)}"
 
 
-def _set_clause(setting: str) -> str:
+def set_clause(setting: str) -> str:
     """Return SET for a stored `name=value`."""
     name, _, value = setting.partition("=")
     items = [value]
@@ -126,14 +126,14 @@ def database_statements(source: Server, database: str) -> Iterator[str]:
     name = quoted_name(database)
     yield f"ALTER DATABASE {name} SET isolation_mode = 'postgres'"
     for setting in _server_settings(source):
-        yield f"ALTER DATABASE {name} {_set_clause(setting)}"
+        yield f"ALTER DATABASE {name} {set_clause(setting)}"
     for role, setting in source.rows(f"""
         SELECT r.rolname, unnest(setconfig) FROM pg_db_role_setting s LEFT JOIN pg_roles r ON r.oid = setrole
         WHERE setdatabase = {_THIS_DATABASE} OR (setdatabase = 0 AND setrole = 0) ORDER BY setdatabase, setrole"""):
         if role is not None:
-            yield f"ALTER ROLE {quoted_name(role)} IN DATABASE {name} {_set_clause(setting)}"
+            yield f"ALTER ROLE {quoted_name(role)} IN DATABASE {name} {set_clause(setting)}"
         elif not setting.startswith(f"{READ_ONLY}="):
-            yield f"ALTER DATABASE {name} {_set_clause(setting)}"
+            yield f"ALTER DATABASE {name} {set_clause(setting)}"
     if source.value(f"SELECT datacl IS NOT NULL FROM pg_database WHERE oid = {_THIS_DATABASE}"):
         yield f"REVOKE ALL ON DATABASE {name} FROM PUBLIC"
     for right, role, is_grantable in source.rows(f"""

@@ -12,30 +12,26 @@ import contextlib
 import hashlib
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
 from dsdb.cli.migrate.relations import Relation, relations_of
 from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
+from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, STATE_SETTING, Course
 from dsdb.sql.text.names import quoted_name, quoted_text
 
-_STATE_SETTING = f"{OWN_NAME}.state"
+COMPARISON_SETTING = f"{OWN_NAME}.comparison"
 _LOCK_WAIT_MS = 3_000
 """Time for the session of a killed command to end."""
 _LOCK_NOT_AVAILABLE = "55P03"
 
+T = TypeVar("T")
 
-class State(msgspec.Struct, frozen=True, kw_only=True):
+
+class State(Course, frozen=True, kw_only=True):
     """What a migration remembers."""
 
-    name: str
-    """Of its publications, slots and subscriptions.  It identifies the source."""
-    dsdb_leads: bool = False
-    is_followed: bool = True
-    """Whether the follower gets the leader's changes.  False after a switch without a way back."""
-    is_switching: bool = False
-    """A switch has begun, and `settle` has not yet run to its end."""
     is_decided: bool = False
     """That switch has stored the new leader.  It still counts as undone if the old leader was opened again."""
     is_read_only: bool = False
@@ -46,6 +42,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     """Digest of the statements that were loaded."""
     known_differences: tuple[str, ...] | None = None
     """Digests of the statements that only one server's dump has, although the schemas agree.  None until they are compared."""
+    known_roles: tuple[str, ...] | None = None
+    """Digests by which `roles` tells intended differences from changes.  None if an earlier version has begun the migration."""
 
 
 def digest(text: str) -> str:
@@ -90,11 +88,10 @@ class Migration:
             raise MigrationError("TARGET is not a cluster of dsdb")
         if "password" in self.cluster.parameters:
             self.target.parameters["password"] = self.cluster.parameters["password"]
-        stored = database_settings(self.cluster, self.database).get(_STATE_SETTING)
-        self.has_begun = stored is not None
-        if stored is None:
+        state = self.stored(STATE_SETTING, State)
+        self.has_begun = state is not None
+        if state is None:
             return
-        state = msgspec.json.decode(stored, type=State)
         if state.name != self.state.name:
             hint = "Name the same SOURCE as before, or another TARGET."
             raise MigrationError(f"{self.target} belongs to the migration of another database", hint=hint)
@@ -103,13 +100,22 @@ class Migration:
     def save(self, **changes: Any) -> None:
         """Change fields of the state, and store it."""
         state = msgspec.structs.replace(self.state, **changes)
-        text = quoted_text(msgspec.json.encode(state).decode())
-        self.target.rows(f"ALTER DATABASE {quoted_name(self.database)} SET {_STATE_SETTING} = {text}")
+        self.store(STATE_SETTING, state)
         self.state = state
+
+    def store(self, setting: str, value: msgspec.Struct | None) -> None:
+        """Store a value as a setting of the target database, which every role can read."""
+        self.target.rows(f"ALTER DATABASE {quoted_name(self.database)} SET {setting} = {quoted_text(msgspec.json.encode(value).decode())}")
+
+    def stored(self, setting: str, type_: type[T]) -> T | None:
+        """Return what `store` has stored, if anything."""
+        text = database_settings(self.cluster, self.database).get(setting, "null")
+        return None if text == "null" else msgspec.json.decode(text, type=type_)
 
     def forget(self) -> None:
         """Remove the state."""
-        self.target.rows(f"ALTER DATABASE {quoted_name(self.database)} RESET {_STATE_SETTING}")
+        settings = (STATE_SETTING, ANSWER_SETTING, COMPARISON_SETTING)
+        self.target.rows("; ".join(f"ALTER DATABASE {quoted_name(self.database)} RESET {setting}" for setting in settings))
         self.has_begun = False
 
     @property

@@ -10,7 +10,7 @@ TABLE, PARTITIONED_TABLE, SEQUENCE, MATERIALIZED_VIEW = "r", "p", "S", "m"
 _VERSION_OF_APPLYING_AS_OWNER = 16
 
 
-class Relation(msgspec.Struct, frozen=True, kw_only=True):
+class Relation(msgspec.Struct, frozen=True):
     """A relation as one server has it.  name: with its schema, quoted."""
 
     oid: int
@@ -18,6 +18,7 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     kind: str
     is_logged: bool
     is_populated: bool
+    is_partition: bool
     estimated_rows: int
 
     @property
@@ -44,12 +45,13 @@ def relations_of(server: Server) -> list[Relation]:
     """Return the relations of users, by name.  Those of extensions come with their extension, and are left out."""
     own = "" if server.is_dsdb else "AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')"
     found = server.rows(f"""
-        SELECT c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence = 'p', c.relispopulated, greatest(c.reltuples, 0)::bigint
+        SELECT c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence = 'p', c.relispopulated, c.relispartition,
+            greatest(c.reltuples, 0)::bigint
         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
         WHERE c.relkind IN ('r', 'p', 'S', 'm') AND {is_users_schema(server)} {own}""")
     relations = [
-        Relation(oid=oid, name=qualified(schema, name), kind=kind, is_logged=is_logged, is_populated=is_populated, estimated_rows=rows)
-        for oid, schema, name, kind, is_logged, is_populated, rows in found
+        Relation(oid, qualified(schema, name), kind, is_logged, is_populated, is_partition, rows)
+        for oid, schema, name, kind, is_logged, is_populated, is_partition, rows in found
     ]
     return sorted(relations, key=lambda relation: relation.name)
 

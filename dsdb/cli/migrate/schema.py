@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from itertools import groupby
 
 from dsdb.cli.migrate.migration import Migration, digest
-from dsdb.cli.migrate.relations import is_users_schema
 from dsdb.cli.migrate.servers import DSDB_VERSION, OWN_NAME, MigrationError, Server
 from dsdb.postgres_client.connections import conninfo_of
 from dsdb.sql.passwords.hiding import without_passwords
@@ -137,19 +136,3 @@ def _refuse_new(differences: dict[str, str], known: Sequence[str]) -> None:
             hint="Run the same DDL on the other server, as the same role and after SET default_transaction_read_only = off, and run "
             "this again. If the difference is intended, add --accept-schema.",
         )
-
-
-def outline(server: Server) -> str:
-    """Return a hash that changes with most definitions.  It is far quicker than a dump, and comparable only on one server."""
-    schemas = f"(SELECT n.oid FROM pg_namespace n WHERE {is_users_schema(server)})"
-    relations = f"(SELECT oid FROM pg_class WHERE relnamespace IN {schemas})"
-    parts = (
-        f"oid, relname, relacl FROM pg_class WHERE relnamespace IN {schemas}",
-        f"attrelid, attname, atttypid, atttypmod, attnotnull FROM pg_attribute WHERE attnum > 0 AND attrelid IN {relations}",
-        f"oid, conname FROM pg_constraint WHERE connamespace IN {schemas}",
-        f"oid, md5(prosrc) FROM pg_proc WHERE pronamespace IN {schemas}",
-        f"tgrelid, tgname FROM pg_trigger WHERE tgname <> '{OWN_NAME}' AND tgrelid IN {relations}",
-        "enumtypid, enumlabel FROM pg_enum",
-        "polrelid, polname FROM pg_policy",
-    )
-    return digest("\n".join(sorted(repr(row) for part in parts for row in server.rows(f"SELECT {part}"))))

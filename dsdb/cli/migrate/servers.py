@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import socket
 import sys
 import threading
@@ -147,6 +148,25 @@ class Server:
         with self.errors():
             cursor = connection.execute(statement.encode(), parameters)
             return cursor.fetchall() if cursor.description is not None else []
+
+    def send(self, statement: str) -> None:
+        """Send a text without waiting for its end.  Afterwards only `check_sent` and `close` may be called."""
+        link = self.connection().pgconn
+        with self.errors():
+            link.send_query(statement.encode())
+            while link.flush():
+                select.select([], [link.socket], [])
+
+    def check_sent(self) -> None:
+        """Raise ServerError if the text of `send` has failed by now."""
+        import psycopg
+
+        link = self.connection().pgconn
+        with self.errors():
+            link.consume_input()
+            while not link.is_busy() and (result := link.get_result()) is not None:
+                if result.status == psycopg.pq.ExecStatus.FATAL_ERROR:
+                    raise psycopg.errors.error_from_result(result)
 
     def column(self, query: str, parameters: Sequence[object] | None = None) -> list[Any]:
         """Return the first column of a query."""

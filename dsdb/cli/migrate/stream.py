@@ -4,11 +4,13 @@ Invariants:
 - Every step may be repeated, also after it was interrupted.
 """
 
+import math
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
 
+from dsdb.cli.migrate.migration import Migration
 from dsdb.cli.migrate.progress import Report, progress
 from dsdb.cli.migrate.publication import Publication
 from dsdb.cli.migrate.relations import Relation, closed_to_owners
@@ -21,10 +23,15 @@ PATIENCE_S = 60.0
 FAILURE_PATIENCE_S = 12.0
 """The same for a conflict.  dsdb shows one until its next attempt, also if the cause is gone."""
 COPY_PATIENCE_S = 300.0
-"""How long a first copy may show neither an error nor new rows.  PostgreSQL shows no error of the workers that copy."""
+"""How long a subscription may show neither an error nor progress.  PostgreSQL shows no error of the workers that copy."""
 _POLL_S_MIN, _POLL_S_MAX = 0.02, 0.5
-_VERSION_OF_COPY_PROGRESS = 14
+_VERSION_OF_COPY_PROGRESS, _VERSION_OF_ERROR_COUNTS = 14, 15
+_IS_REFERENCED = "0A000"
 _OBJECT_IN_USE, _INSUFFICIENT_PRIVILEGE = "55006", "42501"
+
+
+class StreamError(MigrationError):
+    """Changes do not reach the subscriber."""
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,6 +70,8 @@ class Stream:
         """The most progress that a status has shown."""
         self._copied: tuple[tuple[int, int], float] | None = None
         """During a first copy: the most tables and rows that a status has shown, and since when."""
+        self._errors: int | None = None
+        """How many errors PostgreSQL's subscription had met at the last progress."""
 
     def start(self, tables: Sequence[Relation]) -> None:
         """Begin with a copy of the tables, or go on.  Tables that are new are added and copied."""
@@ -75,9 +84,34 @@ class Stream:
         # Also if the publication is as it was, because the run that changed it may have ended there.
         self._subscriber.rows(f"ALTER SUBSCRIPTION {self._name} REFRESH PUBLICATION")
 
-    def carries(self, tables: Sequence[Relation]) -> bool:
-        """Tell whether both the publication and the subscription have exactly some tables."""
-        return self.publication.tables() == self.publication.subscribed_tables() == {table.name for table in tables}
+    def unfollowed(self, tables: Sequence[Relation]) -> list[str]:
+        """Return those of some tables whose changes would not arrive.  dsdb subscribes to a new partition at its first change."""
+        published, subscribed = self.publication.tables(), self.publication.subscribed_tables()
+        subscribed |= {table.name for table in tables if table.is_partition and self._subscriber.is_dsdb}
+        return [table.name for table in tables if table.name not in published or table.name not in subscribed]
+
+    def filled(self, names: Iterable[str]) -> list[str]:
+        """Return those of some tables that have rows at the subscriber.  A first copy would add to them."""
+        return [name for name in names if self._subscriber.rows(f"SELECT 1 FROM ONLY {name} LIMIT 1")]
+
+    def empty(self, tables: Sequence[Relation], names: Collection[str]) -> None:
+        """Take some of the tables out of the stream, and delete the subscriber's rows, so that `start` copies them again."""
+        subscriber, emptied = self._subscriber, {other for name in names for other in self.publication.copied_with(name)}
+        self.start([table for table in tables if table.name not in emptied])
+        # A worker that runs on would still apply the changes that it has received for them.
+        subscriber.rows(f"ALTER SUBSCRIPTION {self._name} DISABLE")
+        deadline = time.monotonic() + PATIENCE_S
+        while not subscriber.is_dsdb and subscriber.value(f"SELECT max(pid) FROM pg_stat_subscription WHERE subname = '{self._name}'"):
+            if time.monotonic() > deadline:
+                raise MigrationError(f"the subscription of {subscriber.name} does not stop", hint="Run the same command again.")
+            time.sleep(_POLL_S_MAX / 5)
+        for name in sorted(emptied):
+            try:
+                subscriber.rows(f"SELECT set_config('session_replication_role', 'replica', true); TRUNCATE ONLY {name}")
+            except ServerError as error:
+                if error.sqlstate != _IS_REFERENCED:
+                    raise
+                subscriber.rows(f"SELECT set_config('session_replication_role', 'replica', true); DELETE FROM ONLY {name}")
 
     def prepare(self, tables: Sequence[Relation]) -> None:
         """Create all three parts for tables that are equal already.  Nothing flows until `enable`."""
@@ -153,19 +187,26 @@ class Stream:
                 time.sleep(pause_s := min(2 * pause_s, _POLL_S_MAX))
         return status.copied_rows
 
-    def catch_up(self, report: Report | None = None, *, deadline: float | None = None) -> float:
+    def catch_up(self, report: Report | None = None, *, deadline: float | None = None, lag_max_s: float = math.inf) -> float:
         """Wait until the subscriber has all that is committed now, and return the seconds that this took: the lag.
 
-        Raises MigrationError, and TimeoutError at the deadline, which is a time of `time.monotonic`.
+        Raises StreamError, also for a lag above the limit, and TimeoutError at the deadline, which is a time of `time.monotonic`.
         """
         began, position, first = time.monotonic(), position_of(self._publisher), 0
+        applied, advanced_at = 0, began
         while (status := self._patient_status() if deadline is None else self._status()).applied < position or status.is_copying:
-            waited_s, first = time.monotonic() - began, first or status.applied
-            if deadline is not None and time.monotonic() > deadline:
+            now, first = time.monotonic(), first or status.applied
+            if deadline is not None and now > deadline:
                 raise TimeoutError
+            if status.applied > applied or status.is_copying:
+                applied, advanced_at = status.applied, now
+            remark = status.problem or ("a first copy is under way" if status.is_copying else f"the lag is above {now - began:.0f} s")
+            if now - began > lag_max_s or now - advanced_at > COPY_PATIENCE_S:
+                hint = f"Wait, or see whether {self._subscriber.name} waits for a lock. Then run dsdb migrate without options."
+                raise self._stuck(status.problem) if status.problem else StreamError(remark, hint=hint)
             if report is not None:
-                report(status.applied - first, position - first, status.problem or f"the lag is above {waited_s:.0f} s")
-            time.sleep(min(max(waited_s / 20, _POLL_S_MIN), _POLL_S_MAX))
+                report(status.applied - first, position - first, remark)
+            time.sleep(min(max((now - began) / 20, _POLL_S_MIN), _POLL_S_MAX))
         return time.monotonic() - began
 
     def _patient_status(self) -> Status:
@@ -178,13 +219,18 @@ class Stream:
         if status.problem:
             self._troubled_since = self._troubled_since or now
         elif reached > self._furthest:
-            self._troubled_since, self._furthest = None, reached
+            self._troubled_since, self._furthest, self._errors = None, reached, None
         if status.problem and now - (self._troubled_since or now) > (FAILURE_PATIENCE_S if status.has_failed else PATIENCE_S):
-            hint = "Remove the cause, and run dsdb migrate without options."
-            raise MigrationError(f"the subscription of {self._subscriber.name} does not advance: {status.problem}", hint=hint)
+            raise self._stuck(status.problem)
         if not status.problem:
             self._check_copy(status, now)
         return status
+
+    def _stuck(self, problem: str) -> StreamError:
+        hint = "Remove the cause, and run dsdb migrate without options. If the rows of a table conflict, add --copy-again TABLE."
+        if self._publisher.is_dsdb:
+            hint += " If PostgreSQL can never take a change, correct its row in dsdb, and add --restart-way-back."
+        return StreamError(f"the subscription of {self._subscriber.name} does not advance: {problem}", hint=hint)
 
     def _check_copy(self, status: Status, now: float) -> None:
         """Raise MigrationError if a first copy stands still.  The position does not count, because other tables move it."""
@@ -195,11 +241,20 @@ class Stream:
             self._copied = (copied, now)
         elif now - self._copied[1] > COPY_PATIENCE_S:
             name = self._subscriber.name
-            raise MigrationError(
+            raise StreamError(
                 f"the first copy to {name} has not advanced for {COPY_PATIENCE_S:.0f} s",
                 hint=f"The log of {name} may say why; open transactions and locks at {self._publisher.name} also hold it up. "
                 "The subscription keeps trying. Remove the cause, and run dsdb migrate without options.",
             )
+
+    def _has_new_errors(self) -> bool:
+        """Tell whether PostgreSQL has again and again failed to apply a change.  It does not count failures to connect."""
+        subscriber = self._subscriber
+        if subscriber.is_dsdb or subscriber.version < _VERSION_OF_ERROR_COUNTS:
+            return False
+        errors: int = subscriber.value(f"SELECT apply_error_count FROM pg_stat_subscription_stats WHERE subname = '{self._name}'") or 0
+        self._errors = errors if self._errors is None else self._errors
+        return errors > self._errors + 1
 
     def _status(self) -> Status:
         subscriber = self._subscriber
@@ -218,15 +273,25 @@ class Stream:
         if not found and self._is_subscribed():
             return Status(problem="the cluster cannot read its state")  # in an outage, system.subscriptions has no rows
         if not found:
-            raise MigrationError(f"{subscriber} has no subscription {self._name}", hint="Run dsdb migrate without options.")
+            raise StreamError(f"{subscriber} has no subscription {self._name}", hint="Run dsdb migrate without options.")
         state, error, applied, rows, copied_tables, tables = found[0]
         if state == "disabled":
-            raise MigrationError(f"the subscription of {subscriber.name} is disabled", hint="Run dsdb migrate without options.")
+            raise StreamError(f"the subscription of {subscriber.name} is disabled", hint="Run dsdb migrate without options.")
         return Status(
             applied=_position(applied),
             problem=error if state in ("retrying", "failed") else "",
-            has_failed=state == "failed",
+            has_failed=state == "failed" or (state == "retrying" and self._has_new_errors()),
             is_copying=state == "copying" or copied_tables < tables,
             copied_rows=rows,
             copied_tables=copied_tables,
         )
+
+
+def stream_of(migration: Migration) -> Stream:
+    """Return the stream from the leader to the follower."""
+    return Stream(migration.state.name, publisher=migration.leader, subscriber=migration.follower)
+
+
+def reverse_stream_of(migration: Migration) -> Stream:
+    """Return the stream from the follower to the leader, which exists only during a switch."""
+    return Stream(migration.state.name, publisher=migration.follower, subscriber=migration.leader)

@@ -9,6 +9,7 @@ Invariants:
 - No failure ends the run, unless `disable_on_error` is set and somebody's help is needed.
 """
 
+import itertools
 import logging
 import math
 from contextlib import suppress
@@ -25,6 +26,7 @@ from dsdb.jobs.subscriptions.target import Target
 from dsdb.postgres_client.pgoutput import Relation
 from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublishers
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.jobs.migrations import course_of
 from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTable, Subscription, put_origin, read_progress
 from dsdb.sql.catalog.node_lease import retried
 from dsdb.sql.catalog.search_path import schema_name
@@ -42,6 +44,8 @@ REPORT_S = 0.5
 """Time between two reports, and signs of life for the source."""
 SAMPLE_S, SAMPLE_WAIT_S = 1.0, 5.0
 """Time between two samples of the source's log, and the time limit for one."""
+SAMPLES_PER_LISTING, UNPUBLISHED_MAX = 5, 100
+"""How often a migration's subscription looks for new tables at the source, and how many it reports."""
 RETRY_MIN_S, RETRY_MAX_S = 0.25, 5.0
 """Bounds of the back-off after a failure."""
 COPY_RETRY_MAX_S = 300.0
@@ -63,6 +67,7 @@ class SubscriptionRun:
         """While tables are copied: the id of the present one, and its rows so far."""
         self._failures = 0
         """Since the last progress."""
+        self._unpublished: tuple[str, ...] = ()
 
     async def run(self) -> None:
         """Copy and apply until the claim ends, or the subscription is disabled."""
@@ -208,13 +213,24 @@ class SubscriptionRun:
         while True:
             with suppress(SqlError, trio.TooSlowError):
                 async with self._publishers.connect(row.conninfo, row.name, replicates=False) as source:
-                    while True:
+                    for number in itertools.count():
                         asked_us = self._services.now()
                         with trio.fail_after(SAMPLE_WAIT_S):
                             self._lag.sample(*await source.present(), asked_us)
+                        if number % SAMPLES_PER_LISTING == 0:
+                            await self._look_for_new_tables(source)
                         await trio.sleep(SAMPLE_S)
             self._lag.source_lsn = 0
             await trio.sleep(RETRY_MAX_S)
+
+    async def _look_for_new_tables(self, source: PostgresPublisher) -> None:
+        """Note the tables that a migration misses.  Other subscriptions may well want only some tables."""
+        row, catalog = self._claim.row, self._services.catalogs.newest
+        course = course_of(catalog and catalog.database_by_id(row.database_id))
+        if course is not None and course.name == row.name:
+            with trio.fail_after(SAMPLE_WAIT_S):
+                names = [f"{quoted_name(schema)}.{quoted_name(name)}" for schema, name in await source.unpublished(course.name)]
+            self._unpublished = tuple([name for name in names if name not in course.left_out][:UNPUBLISHED_MAX])
 
     async def _report(self) -> None:
         """Write what the views show.  That also finds out whether the run has ended."""
@@ -225,7 +241,7 @@ class SubscriptionRun:
                 # The stream has lasted, also if it had nothing to commit.
                 self._note_progress()
             applier, (copying_id, copying_rows) = self._applier, self._copying or (0, 0)
-            report = Report(self._services.now(), copying_id=copying_id, copying_rows=copying_rows)
+            report = Report(self._services.now(), copying_id=copying_id, copying_rows=copying_rows, unpublished=self._unpublished)
             if applier is not None and self._target is not None:
                 # The applier meets the same failure.
                 with suppress(SourceError), trio.move_on_after(REPORT_S):

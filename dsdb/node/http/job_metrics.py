@@ -1,4 +1,4 @@
-"""The metrics of backups, their schedules, changefeeds, subscriptions and replication slots.
+"""The metrics of backups, their schedules, changefeeds, subscriptions, replication slots and migrations.
 
 All but backups have values only at the node that leads the system range, which reads their rows anyway (`JobLoop`, `SlotWatch`).
 
@@ -17,6 +17,7 @@ from dsdb.jobs.job_loop import Listing
 from dsdb.jobs.slot_watch import WatchedSlot
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState
+from dsdb.sql.catalog.jobs.migrations import standings
 from dsdb.sql.catalog.jobs.subscriptions import Progress, SubscriptionState
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.storage.timestamp import to_milliseconds
@@ -32,6 +33,7 @@ def job_metrics(parts: "NodeParts") -> Iterator[Metric]:
     yield from _feeds(parts.change_feeds.listing)
     yield from _subscriptions(parts.subscriptions.progress, parts.subscriptions.listing.wall_ms * 1000)
     yield from _slots(parts.cleanup.slot_watch.slots)
+    yield from _migrations(parts)
 
 
 def _backups(outcomes: BackupOutcomes) -> Iterator[Metric]:
@@ -103,3 +105,17 @@ def _slots(slots: Sequence[WatchedSlot]) -> Iterator[Metric]:
         active.add_metric([slot.name], float(is_active))
         lost.add_metric([slot.name], float(not retention.left(slot)))
     yield from (lag, active, lost)
+
+
+def _migrations(parts: "NodeParts") -> Iterator[Metric]:
+    def gauge(name: str, text: str) -> GaugeMetricFamily:
+        return GaugeMetricFamily(f"dsdb_migration_{name}", text, labels=["database"])
+
+    unfollowed = gauge("unfollowed_tables", "Tables whose rows dsdb migrate does not carry to the other server")
+    stuck = gauge("way_back_stuck", "1 if PostgreSQL does not apply the changes of a database that has moved to dsdb")
+    catalog, now_us, watch = parts.services.catalogs.newest, parts.subscriptions.listing.wall_ms * 1000, parts.cleanup.slot_watch
+    active = [(slot, retention.now) for slot, is_active, retention in watch.slots if is_active]
+    for found in standings(catalog, parts.subscriptions.progress, active, now_us) if catalog is not None and watch.is_leader() else ():
+        unfollowed.add_metric([found.database.name], len(found.unfollowed))
+        stuck.add_metric([found.database.name], float(found.course.dsdb_leads and found.is_stuck))
+    yield from (unfollowed, stuck)

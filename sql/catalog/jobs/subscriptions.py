@@ -34,6 +34,8 @@ class SubscriptionState(enum.StrEnum):
     COPYING = "copying"
     """Some tables lack their first copy, or the changes since it."""
     FOLLOWING = "following"
+    INCOMPLETE = "incomplete"
+    """It follows, but it belongs to a migration, and the source has tables that its publication lacks."""
     RETRYING = "retrying"
     """The source or the cluster does not answer."""
     FAILED = "failed"
@@ -56,6 +58,8 @@ class Report(msgspec.Struct, frozen=True, array_like=True):
     copying_id: int = 0
     copying_rows: int = 0
     """The table that is being copied, and its rows so far."""
+    unpublished: tuple[str, ...] = ()
+    """For the subscription of a migration: the first of the source's tables that its publication lacks, as SQL names them."""
 
 
 class Subscription(msgspec.Struct, frozen=True, array_like=True):
@@ -152,7 +156,9 @@ class Progress(msgspec.Struct, frozen=True):
             return SubscriptionState.DISABLED
         if row.why:
             return SubscriptionState.RETRYING
-        return SubscriptionState.FOLLOWING if all(self.state_of(each) == "r" for each in self.tables) else SubscriptionState.COPYING
+        if any(self.state_of(each) != "r" for each in self.tables):
+            return SubscriptionState.COPYING
+        return SubscriptionState.INCOMPLETE if row.report.unpublished else SubscriptionState.FOLLOWING
 
     @property
     def copied_rows(self) -> int:

@@ -91,6 +91,10 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("waiters", BIGINT),
         ("strength", TEXT),
     ),
+    "migrations": (
+        *(("database", TEXT), ("leader", TEXT), ("topic", TEXT), ("may_switch", TEXT)),
+        *(("finding", TEXT), ("next_step", TEXT), ("checked_at", TIMESTAMPTZ)),
+    ),
     "node_history": (
         *(("node_id", BIGINT), ("ended_at", TIMESTAMPTZ), ("seconds", DOUBLE)),
         *(("statements", BIGINT), ("latencies", TEXT), ("conflicts", BIGINT), ("restarts", BIGINT)),

@@ -19,7 +19,7 @@ from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, virtual_schema
 from dsdb.sql.execute.catalog_views.cluster_rows import cluster_setting_rows, job_rows, store_rows
 from dsdb.sql.execute.catalog_views.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.catalog_views.key_text import TableNames, bound_text
-from dsdb.sql.execute.catalog_views.pg_catalog.subscription_rows import subscription_rows
+from dsdb.sql.execute.catalog_views.pg_catalog.subscription_rows import migration_rows, subscription_rows
 from dsdb.sql.execute.catalog_views.statistics_rows import statistics_rows
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.connection.setting_kinds import SETTINGS
@@ -279,6 +279,7 @@ _TABLES: dict[str, Callable[[Execution], Awaitable[Sequence[Row]]]] = {
     "jobs": job_rows,
     "leases": _leases,
     "locks": _locks,
+    "migrations": migration_rows,
     "node_history": _node_history,
     "nodes": node_rows,
     "range_settings": _range_settings,

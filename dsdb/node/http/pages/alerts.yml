@@ -134,7 +134,7 @@ groups:
           summary: "Subscription {{ $labels.subscription }} has met a conflict or a changed table"
           description: "It applies nothing, and the log of its source piles up. system.subscriptions has the error and the next step."
       - alert: DsdbSubscriptionLags
-        expr: max by (job, subscription, oid) (dsdb_subscription_lag_seconds) > 300 and max by (job, subscription, oid) (dsdb_subscription_state{state="following"}) + max by (job, subscription, oid) (dsdb_subscription_state{state="retrying"}) == 1
+        expr: max by (job, subscription, oid) (dsdb_subscription_lag_seconds) > 300 and max by (job, subscription, oid) (dsdb_subscription_state{state="following"}) + max by (job, subscription, oid) (dsdb_subscription_state{state="incomplete"}) + max by (job, subscription, oid) (dsdb_subscription_state{state="retrying"}) == 1
         for: 5m
         annotations:
           summary: "Subscription {{ $labels.subscription }} is more than five minutes behind"
@@ -150,3 +150,15 @@ groups:
         annotations:
           summary: "Replication slot {{ $labels.slot }} is lost"
           description: "It fell further behind than version_hold allows. Drop it, and let its consumer copy the tables again."
+      - alert: DsdbMigrationMissesTables
+        expr: max by (job, database) (dsdb_migration_unfollowed_tables) > 0
+        for: 1m
+        annotations:
+          summary: "Database {{ $labels.database }} has new tables whose rows do not reach the other server"
+          description: "system.migrations names them. Create them on both servers, and run dsdb migrate without options."
+      - alert: DsdbWayBackStuck
+        expr: max by (job, database) (dsdb_migration_way_back_stuck) == 1
+        for: 2m
+        annotations:
+          summary: "PostgreSQL does not apply the changes of database {{ $labels.database }}"
+          description: "dsdb migrate --switch-back is not possible. The log of PostgreSQL says why; dsdb migrate --check has the next step."

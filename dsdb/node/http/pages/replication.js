@@ -1,8 +1,10 @@
-// Logical replication: subscriptions to PostgreSQL, and the slots that others read.
+// Logical replication: databases that move, subscriptions to PostgreSQL, and the slots that others read.
 
-import { bar, bytes, card, fill, h, many, milliseconds, noticeBoxes, number, pill, rows, table } from "./page.js";
+import { bar, bytes, card, fill, h, many, milliseconds, noticeBoxes, number, pill, rows, table, time } from "./page.js";
 
-const KINDS = { following: "good", copying: "", retrying: "warn", disabled: "warn", failed: "bad" };
+const KINDS = { following: "good", copying: "", incomplete: "bad", retrying: "warn", disabled: "warn", failed: "bad" };
+const VERDICTS = { no: "bad", unknown: "warn", yes: "good" };
+const YES_SHOWN_MS = 8000;
 const SLOTS = `SELECT s.slot_name, s.database, s.active, s.wal_status, s.confirmed_flush_lsn::text AS confirmed, pg_current_wal_lsn()::text AS present,
   r.application_name, r.client_addr FROM pg_replication_slots s LEFT JOIN pg_stat_replication r ON r.pid = s.active_pid ORDER BY s.slot_name`;
 const COUNTER_BITS = 18n;
@@ -14,6 +16,30 @@ function millisecondsOf(position) {
 }
 
 const named = (name, database) => [h("b", {}, name), h("div", { class: "soft" }, database)];
+
+/** One database's answer to "may I switch now?".  Its worst topic decides. */
+function answer(points) {
+  const verdict = Object.keys(VERDICTS).find((one) => points.some((point) => point.may_switch === one));
+  const [{ database, leader }] = points;
+  const question = [`May ${database} switch ${leader === "dsdb" ? "back to PostgreSQL" : "to dsdb"} now? `, pill(verdict, VERDICTS[verdict])];
+  return card(question, `${leader} takes the writes`, table(points, [
+    ["Topic", (row) => h("b", {}, row.topic)],
+    ["Answer", (row) => pill(row.may_switch, VERDICTS[row.may_switch])],
+    ["Finding", (row) => row.finding],
+    ["Next step", (row) => row.next_step],
+    ["Checked", (row) => row.checked_at && time(row.checked_at), true],
+  ]));
+}
+
+async function migrations() {
+  const found = await rows("SELECT * FROM system.migrations");
+  const cards = [...new Set(found.map((row) => row.database))].sort().map((name) => answer(found.filter((row) => row.database === name)));
+  // The page stops refreshing while it is hidden, or while the node does not answer.
+  setTimeout(() => {
+    for (const yes of cards.flatMap((one) => [...one.querySelectorAll(".pill.good")])) yes.replaceWith(pill("unknown", VERDICTS.unknown));
+  }, YES_SHOWN_MS);
+  return [...noticeBoxes(found), ...cards];
+}
 
 async function subscriptions() {
   const found = await rows("SELECT * FROM system.subscriptions ORDER BY database, name");
@@ -40,8 +66,8 @@ async function slots() {
 }
 
 export function replicationPage(place) {
-  const [inward, outward] = [h("div"), h("div")];
-  place.append(h("h1", {}, "Replication"), card("Subscriptions", "changes that come from PostgreSQL", inward),
+  const [moving, inward, outward] = [h("section", { id: "migrations" }), h("div"), h("div")];
+  place.append(h("h1", {}, "Replication"), moving, card("Subscriptions", "changes that come from PostgreSQL", inward),
     card("Slots", "changes that others read; old versions stay until the reader confirms them", outward));
-  return () => Promise.all([fill(inward, subscriptions), fill(outward, slots)]);
+  return () => Promise.all([fill(moving, migrations), fill(inward, subscriptions), fill(outward, slots)]);
 }

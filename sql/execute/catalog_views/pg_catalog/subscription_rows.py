@@ -1,4 +1,4 @@
-"""The rows of subscriptions in pg_catalog, and those of system.subscriptions.  Every node reads the same ones.
+"""The rows of subscriptions in pg_catalog, and those of system.subscriptions and system.migrations.  Every node reads the same ones.
 
 Invariants:
 - No row has a password.  Only superusers see connection strings, and errors, which may show values.
@@ -6,12 +6,14 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Mapping
 
+from dsdb.sql.catalog.jobs.migrations import course_of, standings, unfollowed_tables
 from dsdb.sql.catalog.jobs.subscriptions import Progress, all_progress, origin_name
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.execute.catalog_views.hidden_values import HIDDEN
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.execute.connection.result import Notice
+from dsdb.sql.execute.context.replication_slots import existing_slots
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.cluster import process_id
 from dsdb.sql.ports.transactions import PortError
@@ -108,8 +110,29 @@ async def subscription_rows(execution: Execution) -> list[Row]:
     for found in listed:
         row, now_us = found.subscription, execution.services.now()
         database = execution.catalog.database_by_id(row.database_id)
-        error = (row.why if execution.access.role.is_superuser else HIDDEN) if row.why else None
+        missing = unfollowed_tables(row.report.unpublished)
+        why = row.why or (f"{missing.finding} {missing.next_step}" if row.report.unpublished else "")
+        error = (why if execution.access.role.is_superuser else HIDDEN) if why else None
         copy = (found.copied_rows, len(found.tables), sum(not each.needs_copy for each in found.tables))
         lag = (_position(found.origin.lsn), found.lag_bytes(now_us), round(found.lag_s(now_us), 3))
         rows.append((row.name, None if database is None else database.name, found.state.value, error, *copy, *lag))
+    return rows
+
+
+async def migration_rows(execution: Execution) -> list[Row]:
+    """Return the rows of system.migrations: one for each topic of each migration.  In an outage there are none."""
+    catalog, txn = execution.catalog, execution.services.begin()
+    if not any(map(course_of, catalog.databases())):
+        return []
+    try:
+        listed, (slots, _), ts = await all_progress(txn, catalog), await existing_slots(txn), await txn.read_timestamp()
+    except PortError as failure:
+        execution.notices.append(Notice(f"the migrations are missing: {failure}", "01000", "WARNING"))
+        return []
+    rows, now_us, is_shown = list[Row](), execution.services.now(), execution.access.role.is_superuser
+    for found in standings(catalog, listed, [(slot, ts) for slot, pid in slots if pid is not None], now_us):
+        for point, at_us in found.points(now_us):
+            texts = (point.finding, point.next_step or None) if is_shown else (HIDDEN, None)
+            leader = "dsdb" if found.course.dsdb_leads else "PostgreSQL"
+            rows.append((found.database.name, leader, point.topic.value, point.verdict.value, *texts, at_us))
     return rows

@@ -1,0 +1,187 @@
+"""Makes the follower's roles, passwords, memberships, settings and rights like the leader's.
+
+Roles belong to a whole server, which may have other databases.  So some differences stay:
+- those that were there when the servers were last made alike, until the leader changes that fact.  Roles that dsdb had first are such;
+- a password that only the follower has changed;
+- roles that only the follower has ever had, and the role by which this command reaches the follower;
+- statements that match --skip.
+
+The state remembers this as hashes (`State.known_roles`).  A SCRAM verifier has a random salt, so its hash does not help to guess the
+password.  Nothing is derived from an MD5 password.
+"""
+
+from collections.abc import Collection, Iterator
+
+import msgspec
+
+from dsdb.cli.migrate.migration import Migration, digest
+from dsdb.cli.migrate.role_facts import Fact, Facts, Kind, facts_of
+from dsdb.cli.migrate.servers import MigrationError, Server, ServerError
+from dsdb.sql.catalog.jobs.migrations import listed
+
+_ROUNDS_MAX = 3
+"""A REVOKE can take more than its own fact, such as the rights on the table's columns.  The next round gives those back."""
+_SKIP = "or leave its statement out with --skip REGEX"
+
+
+class Change(msgspec.Struct, frozen=True):
+    """A statement for the follower."""
+
+    fact: Fact
+    statement: str
+
+
+class RoleDifferences(msgspec.Struct, frozen=True):
+    """How the follower differs."""
+
+    changes: list[Change]
+    kept: list[str]
+    """The subjects that stay different, and matter for a log-in."""
+    withdrawn: list[str]
+    """Passwords that the follower still has, and whose successors cannot move."""
+    has_passwords: bool
+    """Whether passwords were compared."""
+
+
+class RolesRefusedError(MigrationError):
+    """A difference cannot be carried.  subject: of its fact.  reason: may quote a server."""
+
+    def __init__(self, subject: str, reason: str, *, hint: str) -> None:
+        super().__init__(f"the {subject} cannot be carried: {reason}", hint=hint)
+        self.subject, self.reason = subject, reason
+
+
+class Roles:
+    """The roles and rights of both servers."""
+
+    def __init__(self, migration: Migration) -> None:
+        self._migration, self._leader, self._follower = migration, migration.leader, migration.follower
+        self._database = migration.source.parameters["dbname"] if migration.state.dsdb_leads else migration.database
+        self._carried: Facts | None = None
+        """The leader's facts at the last `carry`."""
+
+    def read(self, server: Server) -> Facts:
+        """Return a server's facts, with statements for the follower."""
+        return facts_of(server, self._database)
+
+    def differences(self) -> RoleDifferences:
+        """Compare the servers."""
+        return self._compared(self.read(self._leader), self.read(self._follower))
+
+    def try_out(self, found: RoleDifferences) -> None:
+        """Make the changes, and roll them back.  Raises RolesRefusedError."""
+        self._apply(found, is_trial=True)
+
+    def carry(self) -> list[str]:
+        """Change the follower, unless the leader is as at the last call.  Return the changed subjects.  Raises RolesRefusedError."""
+        here = self.read(self._leader)
+        if here == self._carried:
+            return []
+        subjects: dict[str, None] = {}
+        for _ in range(_ROUNDS_MAX + 1):
+            found = self._compared(here, there := self.read(self._follower))
+            # The servers spell some values of settings differently.
+            found.changes[:] = [one for one in found.changes if one.fact.kind is not Kind.SETTING or one.fact.subject not in subjects]
+            self._apply(found, is_trial=False)
+            if not found.changes:
+                self.remember(here, there)
+                self._carried = here
+                return list(subjects)
+            subjects |= dict.fromkeys(one.fact.subject for one in found.changes)
+        hint = f"Change it in {self._follower.name} yourself, {_SKIP}."
+        raise RolesRefusedError(found.changes[0].fact.subject, f"its statement has no effect in {self._follower.name}", hint=hint)
+
+    def remember(self, here: Facts, there: Facts) -> None:
+        """Take the differences between the leader's facts and the follower's as intended."""
+        marks = {_shared(name) for name in here.roles & there.roles if not name.startswith("pg_")}
+        for fact, ours, theirs in _pairs(here, there):
+            if fact.kind is Kind.PASSWORD or _value(ours) != _value(theirs):
+                marks |= {_mark(self._leader, fact, ours), _mark(self._follower, fact, theirs)}
+        if (known := tuple(sorted(marks))) != self._migration.state.known_roles:
+            self._migration.save(known_roles=known)
+
+    def _compared(self, here: Facts, there: Facts) -> RoleDifferences:
+        known = self._migration.state.known_roles
+        marks, user = frozenset(known or ()), self._follower.parameters["user"]
+        differing = [(fact, ours, theirs) for fact, ours, theirs in _pairs(here, there) if _value(ours) != _value(theirs)]
+        gives, takes, drops = list[Change](), list[Change](), list[Change]()
+        found = RoleDifferences([], [], [], here.has_passwords and there.has_passwords)
+        present, dropped = set(here.roles & there.roles), set[str]()
+        for fact, ours, theirs in differing:
+            is_known = self._is_own(fact, ours, theirs) if known is None else _mark(self._leader, fact, ours) in marks
+            is_protected = fact.kind is not Kind.RIGHT and fact.roles[:1] == (user,)
+            change = Change(fact, fact.give if ours else fact.take)
+            if fact.kind is Kind.ROLE:
+                if is_known or is_protected or self._migration.is_skipped(change.statement):
+                    continue
+                if ours or _shared(fact.roles[0]) in marks:
+                    (gives if ours else drops).append(change)
+                    (present if ours else dropped).add(fact.roles[0])
+            elif not all(name in present or (fact.kind is Kind.RIGHT and name in dropped) for name in fact.roles):
+                continue
+            elif is_known or is_protected or not change.statement or self._migration.is_skipped(change.statement):
+                if not change.statement and not is_known and theirs and _mark(self._follower, fact, theirs) in marks:
+                    found.withdrawn.append(fact.subject)
+                elif fact.kind in (Kind.ATTRIBUTE, Kind.PASSWORD, Kind.MEMBERSHIP):
+                    found.kept.append(fact.subject)
+            else:
+                if ours and theirs and fact.kind is Kind.MEMBERSHIP:
+                    takes.append(Change(fact, fact.take))  # GRANT only adds options
+                (gives if ours else takes).append(change)
+        found.changes.extend([*reversed(takes), *gives, *drops])
+        return found
+
+    def _is_own(self, fact: Fact, ours: Fact | None, theirs: Fact | None) -> bool:
+        """Tell whether a difference stays in a migration that remembers none, because an earlier version has begun it."""
+        of_dsdb, of_postgres = (ours, theirs) if self._leader.is_dsdb else (theirs, ours)
+        if fact.kind is Kind.PASSWORD:
+            return of_postgres is not None and not of_postgres.give
+        return of_postgres is None and of_dsdb is not None and (fact.kind is Kind.SETTING or fact.roles[:1] == ("root",))
+
+    def _apply(self, found: RoleDifferences, *, is_trial: bool) -> None:
+        follower = self._follower
+        if found.withdrawn:
+            hint = "Set it again in PostgreSQL after SET password_encryption = 'scram-sha-256', or set it in dsdb."
+            raise RolesRefusedError(listed(found.withdrawn), "it is now stored as MD5, and dsdb has the one before", hint=hint)
+        if not found.changes:
+            return
+        self._refuse_drops(found.changes)
+        with follower.transaction(is_trial=is_trial):
+            for change in found.changes:
+                try:
+                    follower.rows(change.statement)
+                except ServerError as error:
+                    if error.is_lost:
+                        raise
+                    hint = f"Remove the cause, {_SKIP}."
+                    raise RolesRefusedError(change.fact.subject, f"{follower.name} says: {error.reason}", hint=hint) from None
+
+    def _refuse_drops(self, changes: Collection[Change]) -> None:
+        """Refuse to drop a role of a PostgreSQL whose other databases may need it to log in."""
+        others = "SELECT 1 FROM pg_database WHERE NOT datistemplate AND datname NOT IN ('postgres', current_database())"
+        for change in changes:
+            if change.statement.startswith("DROP ROLE") and not self._follower.is_dsdb and self._follower.rows(others):
+                hint = f"Run {change.statement} in PostgreSQL, {_SKIP}."
+                raise RolesRefusedError(change.fact.subject, "dsdb has dropped it, but PostgreSQL has other databases", hint=hint)
+
+
+def _pairs(here: Facts, there: Facts) -> Iterator[tuple[Fact, Fact | None, Fact | None]]:
+    """Yield each comparable fact, as the leader and the follower have it.  Roles come first."""
+    for fact in sorted((there.by_subject | here.by_subject).values(), key=lambda fact: fact.kind):
+        is_readable = fact.kind is not Kind.PASSWORD or (here.has_passwords and there.has_passwords)
+        # An object that one server lacks, or that has another owner there, is a difference of the schemas.
+        if is_readable and fact.on in here.objects and fact.on in there.objects:
+            yield fact, here.by_subject.get(fact.subject), there.by_subject.get(fact.subject)
+
+
+def _value(fact: Fact | None) -> str | None:
+    return None if fact is None else fact.give
+
+
+def _mark(server: Server, fact: Fact, value: Fact | None) -> str:
+    # The statement of a setting or right may name the follower's database, so only its value counts.
+    return digest(f"{server.name} {fact.subject} {value and (fact.kind is Kind.RIGHT or value.give.rpartition(' SET ')[2])}")
+
+
+def _shared(role: str) -> str:
+    return digest(f"both have {role}")
