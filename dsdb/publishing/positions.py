@@ -18,7 +18,7 @@ from collections.abc import Iterator
 
 from dsdb.storage.timestamp import COUNTER_BITS, SPACING
 
-_FREE_PER_MS = (2**COUNTER_BITS - SPACING) // 2
+_FREE_PER_MS = ((1 << COUNTER_BITS) - SPACING) // 2
 """The *free* numbers are the odd ones, except the first of each millisecond, which older nodes use as timestamps.  Commits end at none."""
 _LANE = 128
 """Free numbers that each timestamp of an older node has to itself."""
@@ -35,7 +35,7 @@ def positions_below(ts: int, count: int) -> Iterator[int]:
 
 
 def _free_below(number: int) -> int:
-    milliseconds, counter = divmod(number, 2**COUNTER_BITS)
+    milliseconds, counter = divmod(number, 1 << COUNTER_BITS)
     return milliseconds * _FREE_PER_MS + max(counter - SPACING, 0) // 2
 
 
