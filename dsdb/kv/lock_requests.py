@@ -20,7 +20,7 @@ from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.storage.timestamp import Timestamp
 
 PASSED_KEYS_MAX = 256
-"""An attempt with at most so many locks in a range keeps them through a split or a transfer of the lease.  Its gateway notes the keys."""
+"""An attempt keeps its first so many locks in a range through a split or a transfer of the lease.  Its gateway notes the keys."""
 LOCKED_KEYS_MAX = 512
 """Keys of one request."""
 FURTHER_KEYS_MAX = 2_048
@@ -94,6 +94,10 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """With NOWAIT: wait after all if the keys have committed rows."""
     earlier: EarlierReads | None = None
     """All that the attempt has read at `ts`.  In place of a NewerReply, the leaseholder may refresh this, and read at a fresh timestamp."""
+    is_noted: bool = True
+    """The gateway has noted these keys, so it finds their locks after a split."""
+    fails_if_newer: bool = False
+    """A version above `ts` ends the transaction.  So the request gets its NewerReply without waiting for the locks."""
 
 
 class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -112,7 +116,10 @@ class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class NewerReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """The locks are granted, but a key has a version at `ts`, newer than the requested timestamp.  Read again above it."""
+    """A key has a version at `ts`, newer than the requested timestamp.  Read again above it.
+
+    The locks are granted, unless the request had `fails_if_newer`.
+    """
 
     ts: Timestamp
 
@@ -127,6 +134,8 @@ class PassedLock(msgspec.Struct, frozen=True, array_like=True, gc=False):
     savepoint: int
     silent_s: float = 0.0
     """Time since the last heartbeat, so that the lock of a dead gateway expires however often the lease moves."""
+    is_noted: bool = True
+    """As in `LockedReadRequest`."""
 
 
 class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -156,10 +165,15 @@ class KeepLocksRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     attempts: tuple[AttemptId, ...]
     last_key: bytes = b""
     """As in `UnlockRequest`."""
+    keys: tuple[bytes, ...] = ()
+    """Asks whether the attempts still have locks on these keys, of which `last_key` is the highest (rule 58)."""
 
 
 class KeepLocksReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The heartbeat was recorded."""
+
+    are_held: bool | None = None
+    """The answer for the request's keys.  None from nodes of dsdb 0.4."""
 
 
 LockRequest: TypeAlias = LockedReadRequest | UnlockRequest | KeepLocksRequest

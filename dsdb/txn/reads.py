@@ -114,11 +114,13 @@ class TxnReads(TxnWrites, eq=False):
             self._weak = None if level is Isolation.SERIALIZABLE else WeakLevel(level, self._snapshot, self._buffer)
 
     def begin_statement(self) -> None:
-        """Under READ COMMITTED, let the next read take a new timestamp."""
+        """Under READ COMMITTED, let the next read take a new timestamp.  Under REPEATABLE READ, note that the snapshot is final."""
         if self._weak is not None:
             assert self._snapshot is self._weak.statement, "not within `checked`"
             self._start_ts = self.start_ts
             self._snapshot = self._weak.begin_statement()
+            if self._snapshot.ts is not None:
+                self._own_locks().final_ts = self._snapshot.ts
 
     @contextlib.contextmanager
     def nested_statement(self) -> Iterator[None]:

@@ -15,7 +15,7 @@ Invariants:
 Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 """
 
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -48,6 +48,7 @@ from dsdb.txn.flushing import BLOCKED_MAX, FlushedWrites
 from dsdb.txn.isolation.checks import Check, Checks
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.weak_level import WeakLevel
+from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.node_commit import NodeCommit
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
@@ -78,6 +79,8 @@ class KvTransaction(TxnReads, eq=False):
     """Whether a split or a new lease has ended its last commit."""
     _blocked: int = 0
     """Commits that have met a lock."""
+    relies_on_locks: bool = False
+    """A query has locked rows."""
 
     def describe(self) -> TransactionState:
         """Return the state of the transaction, for system tables and logs."""
@@ -122,6 +125,21 @@ class KvTransaction(TxnReads, eq=False):
             await locks.lock(modes, wait, timeout_s, self._latest_savepoint)
         except KvError as error:
             raise self.port_error(error) from error
+
+    def rely_on_locks(self, keys: Iterable[bytes], strength: LockStrength) -> None:
+        """Note rows that a query has locked, for `confirm_locks`."""
+        if self._query_locks is None:
+            self._query_locks = QueryLocks(self._sender, self.attempt)
+        self._query_locks.add(keys, strength, self._buffer.sequence)
+        self.relies_on_locks = True
+
+    async def confirm_locks(self) -> None:
+        """Check that the locks of queries were not lost to others (rule 58).  Raises PortError."""
+        if self._query_locks is not None and self._query_locks.may_be_lost(self.attempt):
+            try:
+                await self._query_locks.confirm(self.attempt, self._snapshot.ts, self._weak, is_large=self._own_locks().is_large)
+            except KvError as error:
+                raise self.port_error(error) from error
 
     # ---- Flushing ----
 

@@ -23,6 +23,7 @@ from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.limits import TxnLimits
+from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
 from dsdb.txn.notifications.sending import NotificationSender
 from dsdb.txn.port_errors import (
@@ -70,6 +71,8 @@ class TxnWrites(msgspec.Struct, eq=False):
     """Memory of the buffer, once that is large."""
     _locks: TxnLocks | None = None
     """Row locks, from the first lock or flush on."""
+    _query_locks: QueryLocks | None = None
+    """Those of them that queries have taken."""
     _marks: Sequence[int] = ()
     """Sequences of open savepoints, ascending.  Flushed intents keep the writes that a rollback to them needs."""
     _undo_to: int | None = None
@@ -142,6 +145,8 @@ class TxnWrites(msgspec.Struct, eq=False):
         """Discard the writes after a savepoint, and all later savepoints."""
         self._marks = [mark for mark in self._marks if mark <= savepoint]
         self._buffer.rollback_to(savepoint)
+        if self._query_locks is not None:
+            self._query_locks.rollback_to(savepoint)
         if self.channel_commands is not None:
             self.channel_commands.rollback_to(savepoint)
         while self._undos and self._undos[-1][0] > savepoint:

@@ -13,7 +13,7 @@ Not here: the interfaces to the cluster itself (`cluster_ports`).
 """
 
 import builtins
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from enum import IntEnum, StrEnum
 from typing import NamedTuple, Protocol, TypeAlias, TypeVar
@@ -161,7 +161,7 @@ class Transaction(Protocol):
     """True, unless it is reset before the first write.  Then it may write any number of bytes."""
 
     def begin_statement(self) -> None:
-        """Under READ COMMITTED, let the next read take a new timestamp.  No read may be in progress."""
+        """Begin a later statement.  Under READ COMMITTED, the next read takes a new timestamp.  No read may be in progress."""
 
     def nested_statement(self) -> AbstractContextManager[None]:
         """Under READ COMMITTED, read and write at a new timestamp, and then return to that of the statement around (rule 47)."""
@@ -191,6 +191,16 @@ class Transaction(Protocol):
 
     async def read_timestamp(self) -> Timestamp:
         """Return the timestamp of all reads.  The first call fetches it from the oracle."""
+
+    @property
+    def relies_on_locks(self) -> bool:
+        """Whether `confirm_locks` may have anything to do."""
+
+    def rely_on_locks(self, keys: Iterable[bytes], strength: LockStrength) -> None:
+        """Note rows that a query has locked.  The client counts on keeping them until the end of the transaction."""
+
+    async def confirm_locks(self) -> None:
+        """Before a commit, also one without writes, raise TransactionRetryError if another transaction may have had such a lock."""
 
     async def check_locks(self, savepoint: int | None) -> None:
         """Below SERIALIZABLE, raise TransactionRetryError if a row has changed that was locked before a savepoint, or without one at all.
@@ -495,6 +505,10 @@ class StatementRetryError(TransactionRetryError):
 
 class ConcurrentUpdateError(TransactionRetryError):
     """Under REPEATABLE READ, a row to be locked is newer than the transaction's read timestamp."""
+
+
+class RowTakenError(TransactionRetryError):
+    """The transaction has lost the lock of a query, and another one has changed the row.  No replay may hide that from the client."""
 
 
 class CommitDisturbedError(TransactionRetryError):

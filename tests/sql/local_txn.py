@@ -204,6 +204,14 @@ class LocalTransaction:
         self._check(point_span(key) for key, is_locked in zip(keys, locked) if is_locked)
         return [(is_locked, value if is_locked else None) for is_locked, value in zip(locked, await self.get(keys))]
 
+    relies_on_locks = False
+
+    def rely_on_locks(self, keys: object, strength: LockStrength) -> None:
+        """These locks are never lost."""
+
+    async def confirm_locks(self) -> None:
+        """These locks are never lost."""
+
     async def check_locks(self, savepoint: int | None) -> None:
         """These locks are never lost."""
 

@@ -8,6 +8,7 @@ import trio
 
 from bench.scale_out.counts import REQUESTS, kinds_of
 from dsdb.coordinator.merging import RangeMerges
+from dsdb.kv.lock_requests import PASSED_KEYS_MAX
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, LockStrength, RowLockedError, RowWait
 from tests.txn.test_isolation_levels import C, change
@@ -197,5 +198,31 @@ def test_writers_of_hot_rows_neither_conflict_nor_wait_for_stale_locks_while_lea
                 await transfer(cluster, turn // 3 % 3, KEYS[turn % 3])
         assert len(waits) > 30
         assert max(waits) < 1.5
+
+    placed(body)
+
+
+@pytest.mark.parametrize("way", ["skipped", "released", "kept"])
+@pytest.mark.parametrize("end", ["commit", "rollback"])
+def test_no_lock_stays_behind_a_split_after_more_keys_than_the_gateway_notes(way, end):
+    async def body(cluster, _counts):
+        many = [KEYS[0] + number.to_bytes(2) for number in range(PASSED_KEYS_MAX + 1)]
+        await change(cluster, KEYS, b"old")
+        txn, other = cluster.begin(GATEWAY), cluster.begin(ORACLE)
+        await txn.get_locked(KEYS[:2])
+        savepoint = txn.savepoint()
+        await other.get_locked(many if way == "skipped" else [])
+        await txn.get_locked(many, wait=RowWait.SKIP)
+        if way == "released":
+            txn.rollback_to(savepoint)
+            txn.unlock_after(savepoint)
+        await txn.get_locked(KEYS[2:])
+        txn.put(KEYS[0], b"new")
+        with unnoticed(cluster):
+            await split(cluster)
+        assert await count_locked(cluster) >= 2
+        await getattr(txn, end)()
+        await trio.sleep(0.5)
+        assert await count_locked(cluster) == 0
 
     placed(body)

@@ -83,12 +83,28 @@ class _Hold(NamedTuple):
     taken_at: float
     weaker: "_Hold | None"
     """The lock that this one has strengthened."""
+    is_noted: bool = False
+    """The gateway would find it on the right side of a split."""
 
 
 class LockClaim:
     """A request for locks: the locks that it has, and the one that it waits for."""
 
-    __slots__ = ("attempt", "keys", "locked", "may_pass", "modes", "on_change", "rank", "savepoint", "state", "taken", "wait")
+    __slots__ = (
+        "attempt",
+        "is_noted",
+        "keys",
+        "locked",
+        "may_pass",
+        "modes",
+        "on_change",
+        "rank",
+        "savepoint",
+        "state",
+        "taken",
+        "wait",
+        "watches_holders",
+    )
 
     def __init__(
         self,
@@ -109,6 +125,10 @@ class LockClaim:
         """One for each key."""
         self.wait = wait
         self.savepoint = savepoint
+        self.is_noted = False
+        """Its gateway has noted the keys."""
+        self.watches_holders = False
+        """`on_change` is also called when the awaited key goes to another claim."""
         self.may_pass = False
         """It passes the queue of the key that it waits for."""
         self.locked: list[bool] = []
@@ -252,7 +272,7 @@ class LockTable:
         attempt, key, mode = claim.attempt, claim.key, claim.mode
         if self._count >= self._locks_max and attempt not in self._holders.get(key, ()):
             self._drop_some()
-        if (hold := self._hold(key, _Hold(claim.rank, mode, claim.savepoint, now, None))) is not None:
+        if (hold := self._hold(key, _Hold(claim.rank, mode, claim.savepoint, now, None, claim.is_noted))) is not None:
             claim.taken[key] = hold
         self._heard_at[attempt] = now
         claim.may_pass = False
@@ -327,6 +347,11 @@ class LockTable:
             if key in packed or (key in self._holders and self._conflicting(attempt, key, mode_of_write(value))):
                 yield key
 
+    def has_all(self, attempt: AttemptId, keys: Sequence[bytes]) -> bool:
+        """Return whether an attempt has locks on all these keys (ascending)."""
+        packed = {key for pack in self._packed.of.get(attempt, ()) for key in held_among(pack, keys)}
+        return all(key in packed or key in self._holds_of.get(attempt, ()) for key in keys)
+
     def has_others_in(self, attempt: AttemptId, span: Span) -> bool:
         """Return whether other attempts may have locks in a span."""
         if any(self._packed.of_others_in(attempt, span)):
@@ -371,6 +396,8 @@ class LockTable:
                 mode = claim.mode
                 if self._conflicting(claim.attempt, key, mode):
                     ahead = max(ahead, mode)
+                    if claim.watches_holders and claim.on_change is not None:
+                        claim.on_change()
                 elif ahead + mode < _EXCLUSIVE or self._passes_queue(claim):
                     self._leave_queue(claim)
                     self._lock(claim, now)
@@ -479,16 +506,22 @@ class LockTable:
         self._pass_on(now)
 
     def passed_on(self, start: bytes, ending: Container[AttemptId], now: float) -> tuple[PassedLock, ...]:
-        """Return the locks at and above a key for the next leaseholder, each after those that it has strengthened."""
+        """Return the locks at and above a key for the next leaseholder, each after those that it has strengthened.
+
+        start: of the right side of a split; empty for the whole range.
+        """
         found: list[PassedLock] = []
         size_bytes = 0
         hold: _Hold | None
         for attempt, holds in self._holds_of.items():
-            if attempt in ending or len(holds) > PASSED_KEYS_MAX:
+            if attempt in ending:
                 continue
-            for key, hold in holds.items():
+            silent_s = now - self._heard_at[attempt]
+            for key, hold in islice(holds.items(), PASSED_KEYS_MAX):
                 while hold is not None and key >= start and size_bytes < PASSED_BYTES_MAX:
-                    found.append(PassedLock(key, attempt, hold.rank[0], hold.mode, hold.savepoint, now - self._heard_at[attempt]))
+                    # Nobody would release a lock that a split takes away without the gateway's knowledge.
+                    if hold.is_noted or not start:
+                        found.append(PassedLock(key, attempt, hold.rank[0], hold.mode, hold.savepoint, silent_s, hold.is_noted))
                     hold, size_bytes = hold.weaker, size_bytes + len(key)
         return tuple(reversed(found))
 
@@ -496,7 +529,7 @@ class LockTable:
         """Add locks from the former leaseholder."""
         for lock in locks:
             if not self._conflicting(lock.attempt, lock.key, lock.mode):
-                self._hold(lock.key, _Hold((lock.start_ts, lock.attempt), lock.mode, lock.savepoint, now, None))
+                self._hold(lock.key, _Hold((lock.start_ts, lock.attempt), lock.mode, lock.savepoint, now, None, lock.is_noted))
                 self._heard_at[lock.attempt] = max(now - lock.silent_s, self._heard_at.get(lock.attempt, -math.inf))
 
     # ---- Views ----

@@ -48,7 +48,16 @@ from dsdb.store.concurrency.wait_graph import Blockers
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import Blocked, EvaluationBlocked, IntentsMet, LockMet, refresh
-from dsdb.store.requests.locked_reads import check, check_served, free_further, have_rows, intents_of, keys_under, read_locked
+from dsdb.store.requests.locked_reads import (
+    check,
+    check_served,
+    free_further,
+    have_rows,
+    intents_of,
+    keys_under,
+    newest_committed,
+    read_locked,
+)
 from dsdb.store.transactions.conflicts import IntentClearer
 
 Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]
@@ -124,7 +133,7 @@ class LockRequestServer:
                 replica.locks.heartbeat(attempt, now)
                 if attempt in replica.machine.records:
                     replica.txn_state.note_heartbeat(attempt, now)
-            return KeepLocksReply()
+            return KeepLocksReply(all(replica.locks.has_all(each, request.keys) for each in request.attempts) if request.keys else None)
         return None
 
     async def _at_once(self, replica: Replica, request: UnlockRequest | KeepLocksRequest) -> Reply:
@@ -135,11 +144,12 @@ class LockRequestServer:
     def _claim(self, replica: Replica, request: LockedReadRequest) -> LockClaim:
         keys, modes = request.keys, request.write_modes or (request.mode,) * len(request.keys)
         claim = LockClaim(request.attempt, request.start_ts, keys, modes, request.wait, savepoint=request.savepoint)
+        claim.is_noted, claim.watches_holders = request.is_noted, request.fails_if_newer
         return replica.locks.claim(claim, self._context.clock.now())
 
     async def _read(self, replica: Replica, request: LockedReadRequest) -> Reply:
         clock = self._context.clock
-        until = clock.now() + request.wait_s
+        until, newer_than = clock.now() + request.wait_s, request.ts if request.fails_if_newer else None
         while True:
             check(replica, request)
             if request.waits_if_present and have_rows(replica, request.keys):
@@ -148,7 +158,8 @@ class LockRequestServer:
             claim = self._claim(replica, request)
             found: Reply | IntentsMet | None = None
             try:
-                await self._wait(replica, claim, until)
+                if (newer := await self._wait(replica, claim, until, newer_than=newer_than)) is not None:
+                    return newer
                 found = await self._read_locked(replica, request, claim)
                 if not isinstance(found, IntentsMet):
                     return found
@@ -156,6 +167,8 @@ class LockRequestServer:
                 if found is None or isinstance(found, IntentsMet):
                     # A transaction that has written a row must not wait for those who wait for that write.
                     replica.locks.withdraw(claim, clock.now())
+            if (newer := _newer(replica, request.keys, newer_than)) is not None:
+                return newer
             await self._wait_for_writers(replica, request, found, until)
 
     def _check_room(self, replica: Replica) -> None:
@@ -164,8 +177,13 @@ class LockRequestServer:
 
     # ---- Waits ----
 
-    async def _wait(self, replica: Replica, claim: LockClaim, until: float, *, is_brief: bool = False) -> None:
-        """Wait until all keys are locked or left out.  is_brief: nobody repeats the wait, so it ends by itself.  Raises KvError."""
+    async def _wait(
+        self, replica: Replica, claim: LockClaim, until: float, *, is_brief: bool = False, newer_than: Timestamp | None = None
+    ) -> NewerReply | None:
+        """Wait until all keys are locked or left out.  Raises KvError.
+
+        is_brief: nobody repeats the wait, so it ends by itself.  newer_than: give up, with a reply, once a key has a later version.
+        """
         clock, locks = self._context.clock, replica.locks
         began = clock.now()
         is_victim = False
@@ -179,6 +197,8 @@ class LockRequestServer:
             changed.set()
 
         while claim.state is ClaimState.WAITING:
+            if (newer := _newer(replica, claim.keys, newer_than)) is not None:
+                return newer
             if is_victim:
                 raise KvError(LockNotAvailable(claim.key, is_deadlock=True))
             left_s = until - clock.now()
@@ -194,10 +214,13 @@ class LockRequestServer:
             if claim.state is ClaimState.WAITING:
                 locks.expire(claim.key, clock.now())
         if claim.state is ClaimState.REFUSED:
+            if (newer := _newer(replica, claim.keys, newer_than)) is not None:
+                return newer
             raise KvError(LockNotAvailable(claim.key))
         if claim.state is ClaimState.DROPPED:
             check_served(replica, claim.keys)
             raise KvError(Unavailable(f"range {replica.range_id} has lost its locks"))
+        return None
 
     async def _wait_for_writers(self, replica: Replica, request: LockedReadRequest, met: IntentsMet, until: float) -> None:
         """Wait until the first of the running transactions whose intents a request has met has ended.  Raises KvError."""
@@ -326,6 +349,10 @@ class LockRequestServer:
             raise
         self._timestamp_failed_at = None
         return ts
+
+
+def _newer(replica: Replica, keys: Sequence[bytes], ts: Timestamp | None) -> NewerReply | None:
+    return None if ts is None or (newest := newest_committed(replica, keys)) <= ts else NewerReply(newest)
 
 
 def _pusher(request: LockedReadRequest) -> Pusher:

@@ -50,6 +50,18 @@ def have_rows(replica: Replica, keys: Sequence[bytes]) -> bool:
     return all((version := replica.rows.newest_and_intent(key)[0]) is not None and version.value is not None for key in keys)
 
 
+def newest_committed(replica: Replica, keys: Sequence[bytes]) -> Timestamp:
+    """Return the timestamp of the last commit that is known to have written one of some keys."""
+    newest = MIN_TIMESTAMP
+    for key in keys:
+        version, intent = replica.rows.newest_and_intent(key)
+        if version is not None:
+            newest = max(newest, version.ts)
+        if intent is not None and not intent.sequence and intent.ts <= (ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):
+            newest = max(newest, ts)
+    return newest
+
+
 def intents_of(replica: Replica, attempt: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, Intent]]:
     """Return the intents and block intents of an attempt on some keys."""
     found = [(key, replica.rows.newest_and_intent(key)[1]) for key in keys]

@@ -230,6 +230,10 @@ class TxnLocks:
         """For each range in which the attempt may hold locks, the lowest key."""
         self._noted: list[set[bytes]] = []
         """For each of these ranges, the first PASSED_KEYS_MAX keys or more.  They lead to the locks after a split."""
+        self.is_large = False
+        """It has asked for more locks in a range than it has noted."""
+        self.final_ts: Timestamp | None = None
+        """Under REPEATABLE READ, the snapshot once the client has seen it.  A lock on a newer row ends the transaction then."""
         self.savepoint = 0
         """The latest savepoint after which a lock was requested."""
         self.has_weaker = False
@@ -296,7 +300,8 @@ class TxnLocks:
             request = LockedReadRequest(
                 entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, True, WAIT_S, True, mode, savepoint
             )
-            self._note_range(entry, group, mode)
+            if not self._note_range(entry, group, mode):
+                request = replace(request, is_noted=False)
             asks.append(partial(self._ask_unless_refused, request))
         values: list[bytes | None] = []
         locked: list[bool] = []
@@ -326,7 +331,8 @@ class TxnLocks:
         while done < len(keys):
             part = keys[done : done + LOCKED_KEYS_MAX]
             ts = self.start_ts or await self._sender.fresh()
-            count, reply = await self._lock_first(part, ts, wait, timeout_s, LockMode.UPDATE, savepoint, [modes[key] for key in part])
+            wanted = [modes[key] for key in part]
+            count, reply = await self._lock_first(part, ts, wait, timeout_s, LockMode.UPDATE, savepoint, wanted, is_reading=False)
             if isinstance(reply, LockedReadReply):
                 skipped.update(key for key, is_locked in zip(part, reply.locked) if not is_locked)
             done += count
@@ -337,7 +343,7 @@ class TxnLocks:
     ) -> Timestamp | None:
         """Lock many keys (ascending) without reading them.  Raises as `read` does.
 
-        Return their newest version, if it lies above `ts`, else some lower timestamp.  Return None if a leaseholder is too old for that.
+        Return their newest version, if it lies above `ts`, else some lower timestamp.  Return None if the caller must read them instead.
         """
         self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
         done, newest = 0, MIN_TIMESTAMP
@@ -347,6 +353,8 @@ class TxnLocks:
             if not isinstance(reply, LockedReadReply) or reply.newest is None:
                 return None
             done, newest = done + count + reply.further, max(newest, reply.newest)
+            if ts == self.final_ts and newest > ts:
+                return None
             await trio.lowlevel.checkpoint()
         return newest
 
@@ -362,6 +370,8 @@ class TxnLocks:
         further: Sequence[bytes] = (),
         known_ts: Timestamp | None = None,
         earlier: Sequence[bytes] | None = None,
+        *,
+        is_reading: bool = True,
     ) -> tuple[int, LockedReadReply | NewerReply]:
         await self._before_locking(ts, savepoint)
         assert self.start_ts is not None
@@ -381,8 +391,11 @@ class TxnLocks:
             if wait is LockWait.IF_PRESENT:
                 request = replace(request, wait=LockWait.NOWAIT, waits_if_present=True)
             if further:
-                request = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)]))
-            self._note_range(entry, group, mode)
+                request, self.is_large = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)])), True
+            if ts is not None and ts == self.final_ts and mode is not LockMode.KEY_SHARE and is_reading:
+                request = replace(request, fails_if_newer=True)
+            if not self._note_range(entry, group, mode):
+                request = replace(request, is_noted=False)
             try:
                 reply = await self._ask(request, timeout_s)
             except KvError as error:
@@ -403,7 +416,8 @@ class TxnLocks:
             self.start_ts = ts or (latest if latest > MIN_TIMESTAMP else await self._sender.fresh())
         self.savepoint = max(self.savepoint, savepoint)
 
-    def _note_range(self, entry: CachedRange, keys: Sequence[bytes], mode: LockMode) -> None:
+    def _note_range(self, entry: CachedRange, keys: Sequence[bytes], mode: LockMode) -> bool:
+        """Note that the attempt asks for locks in a range.  Return whether it has noted the keys too."""
         if mode > LockMode.KEY_SHARE:
             self._strong.add((entry.start_key, entry.end_key))
         if not self.keys:
@@ -413,9 +427,13 @@ class TxnLocks:
                 self.keys[place] = min(key, keys[0])
                 if len(self._noted[place]) < PASSED_KEYS_MAX:
                     self._noted[place].update(keys)
-                return
+                elif not self._noted[place].issuperset(keys):
+                    self.is_large = True
+                    return False
+                return True
         self.keys.append(keys[0])
         self._noted.append(set(keys))
+        return True
 
     def noted_keys(self) -> list[bytes]:
         """Return keys (ascending) of all ranges in which the attempt may hold locks, also if these were split."""

@@ -50,6 +50,7 @@ class CompiledCandidates:
         for strength, finder in self._finders.items() if candidates else ():
             keys = list(dict.fromkeys(key for row in candidates for key in finder(row)))
             skipped |= {key for key, (is_locked, _) in zip(keys, await run.execution.lock(keys, RowWait.SKIP, strength)) if not is_locked}
+            run.execution.txn.rely_on_locks([key for key in keys if key not in skipped], strength)
         free = [row for row in candidates if skipped.isdisjoint(self._skipping_keys(row))]
         await self._lock_others(free, run)
         return {row: await collect(self._source, run.with_arguments(row, self.after)) for row in free}

@@ -77,6 +77,7 @@ def locker(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callable[[S
             else:
                 check_count(len(keys))
                 await run.execution.lock(list(keys), wait, strength)
+            run.execution.txn.rely_on_locks(keys, strength)
 
     return lock_all
 

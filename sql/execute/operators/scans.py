@@ -113,6 +113,8 @@ class _CompiledScan:
             if execution.is_weak:
                 match = partial(self._matching, run)
                 matching = await lock_matching(execution, keys, match, strength, self._scan.lock, has_conditions=bool(self._passing))
+                if not self._scan.is_for_write:
+                    execution.txn.rely_on_locks(matching, strength)
                 self._counter.note(execution, 1, len(matching))
                 return await give(list(matching.values()), run, consume, wanted)
             if self._scan.is_for_write:
@@ -120,6 +122,7 @@ class _CompiledScan:
             else:
                 # SKIP LOCKED gives no value for rows that others have locked.
                 stored = [value for _, value in await execution.lock(keys, self._scan.lock, strength)]
+                execution.txn.rely_on_locks([key for key, value in zip(keys, stored) if value is not None], strength)
         self._counter.note(run.execution, 1, len(stored) - stored.count(None))
         at = 0
         while True:

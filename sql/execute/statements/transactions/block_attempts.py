@@ -70,6 +70,8 @@ class BlockAttempts:
             session.locks.is_newer_than_reads &= transaction.txn.read_ts is not None
         elif session.locks.is_newer_than_reads and may_use_rows(statement):
             catalog = await self._read_after_locks(session, transaction)
+        if not is_first and transaction.txn.isolation is Isolation.REPEATABLE_READ:
+            transaction.txn.begin_statement()
         # FETCH reads on at the snapshot of its cursor.
         if transaction.txn.isolation is not Isolation.READ_COMMITTED or isinstance(statement.tree, FetchStatement | CloseStatement):
             return await self._run_once(session, transaction, statement, parameters, catalog, is_held=is_first)

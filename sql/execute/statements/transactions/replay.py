@@ -55,6 +55,7 @@ from dsdb.sql.ports.transactions import (
     DeadlockError,
     Isolation,
     PortError,
+    RowTakenError,
     StatementRetryError,
     TransactionLateError,
     TransactionRetryError,
@@ -242,7 +243,9 @@ class Replayer:
 
 
 def _is_for_client(conflict: Exception, transaction: OpenTransaction) -> bool:
-    """Tell whether a client that has asked for PostgreSQL's behaviour gets an error for a conflict, as it would there."""
+    """Tell whether the client gets an error for a conflict: one that PostgreSQL would report too, or one that its locks rule out there."""
+    if isinstance(conflict, RowTakenError):
+        return True
     if isinstance(conflict, DeadlockError):
         return bool(transaction.is_postgres_mode)
     return isinstance(conflict, ConcurrentUpdateError | StatementRetryError) and transaction.journal.has_statements

@@ -42,7 +42,7 @@ from dsdb.sql.execute.connection.client_inputs import NO_INPUTS
 from dsdb.sql.execute.connection.journal import Journal
 from dsdb.sql.execute.connection.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.execute.connection.result import Notice, Parameter, Result
-from dsdb.sql.execute.connection.session_state import SessionState, is_plain_setting
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.as_of import past_timestamp
 from dsdb.sql.execute.context.counts import report_committed
 from dsdb.sql.execute.context.exported_snapshots import import_snapshot
@@ -62,6 +62,7 @@ from dsdb.sql.execute.statements.transactions.conflict_errors import error_of_bl
 from dsdb.sql.execute.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.execute.statements.transactions.own_commit import OwnCommit
 from dsdb.sql.execute.statements.transactions.replay import PAUSE_SECONDS, Replayer
+from dsdb.sql.execute.statements.transactions.special_statements import begins_dump, commits_itself, is_about_settings, refuse_change
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
@@ -114,7 +115,7 @@ class SessionTransactions:
                 return result
             if session.transaction is None:
                 # Some schema changes commit by themselves, and a statement AS OF SYSTEM TIME is a transaction of its own.
-                if begin is Begin.IMPLICIT and (statement.as_of is not None or _is_alone(statement)):
+                if begin is Begin.IMPLICIT and (statement.as_of is not None or commits_itself(statement)):
                     return None
                 self.begin(session, is_implicit=begin is Begin.IMPLICIT)
             return await self._run_within(session, statement, parameters)
@@ -213,7 +214,7 @@ class SessionTransactions:
             if transaction.read_only:
                 check_reads_only(statement, session)
             if must_be_alone(change):
-                _refuse_change(change, transaction)
+                refuse_change(change, transaction)
                 await self.commit(session)
                 return None
         if statement.as_of is not None:
@@ -225,8 +226,8 @@ class SessionTransactions:
         if session.cursors:
             await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
         transaction.note_statement(statement)
-        if transaction.is_postgres_mode is None and not _is_about_settings(statement):
-            is_serializable = is_always_serializable(statement) if transaction.is_alone else _begins_dump(statement, transaction)
+        if transaction.is_postgres_mode is None and not is_about_settings(statement):
+            is_serializable = is_always_serializable(statement) if transaction.is_alone else begins_dump(statement, transaction)
             transaction.fix_isolation(session.settings, is_serializable=is_serializable)
         result = await self._attempts(session, transaction, statement, parameters)
         if transaction.is_alone or not transaction.may_wait:
@@ -435,6 +436,8 @@ class SessionTransactions:
         if transaction.deferred and not transaction.is_checked:
             # Only a replay has deferred something.
             await self._run_deferred(session, transaction)
+        if transaction.txn.relies_on_locks and not await self._confirm_locks(session, transaction):
+            return False
         own = OwnCommit(session, transaction, self._services)
         draft = own.prepare()
         if not transaction.has_written and draft is None:
@@ -464,6 +467,19 @@ class SessionTransactions:
         transaction.end_imports(ImportEnd.SUCCEEDED)
         report_committed(session, self._services)
         session.note_commit()
+        return True
+
+    async def _confirm_locks(self, session: SessionState, transaction: OpenTransaction) -> bool:
+        """Return False if a query has lost its locks, and a replay has taken them again."""
+        began = self._services.clock()
+        try:
+            await transaction.txn.confirm_locks()
+        except (SqlError, PortError) as error:
+            await self._replay_or_end(session, transaction, error, began)
+            return False
+        except BaseException:
+            await self.end(session)
+            raise
         return True
 
     async def _replay_or_end(self, session: SessionState, transaction: OpenTransaction, error: SqlError | PortError, began: float) -> None:
@@ -518,6 +534,7 @@ class SessionTransactions:
                 catalogs.release(catalog)
             if fenced is None:
                 await transaction.txn.lock_writes(session.lock_timeout_ms / 1000 or None)
+                await transaction.txn.confirm_locks()
 
     async def _commit_draft(self, session: SessionState, transaction: OpenTransaction, draft: CatalogDraft, temporary: OwnCommit) -> None:
         services, txn, base = self._services, transaction.txn, transaction.catalog
@@ -560,33 +577,6 @@ def _note_failure(session: SessionState, transaction: OpenTransaction | None, er
     session.fail_transaction()
 
 
-def _is_about_settings(statement: ParsedStatement) -> bool:
-    tree = statement.tree
-    return isinstance(tree, SetStatement) or (isinstance(tree, ShowStatement) and is_plain_setting(tree.subject))
-
-
-def _begins_dump(statement: ParsedStatement, transaction: OpenTransaction) -> bool:
-    """Tell whether a first query is that of a released `dsdb dump`, which names no level and relies on one snapshot."""
-    tree = statement.tree
-    return transaction.read_only and isinstance(tree, ShowStatement) and tree.subject in ("tables", "create database")
-
-
-def _is_alone(statement: ParsedStatement) -> bool:
-    change = catalog_change(statement)
-    return change is not None and must_be_alone(change)
-
-
 def failed_transaction() -> FailedTransactionError:
     """Return the error for a statement in a transaction that has failed."""
     return FailedTransactionError("current transaction is aborted, commands ignored until end of transaction block", hint="Send ROLLBACK.")
-
-
-def _refuse_change(change: str, transaction: OpenTransaction) -> None:
-    """Refuse a schema change that cannot be part of a transaction, unless committing before it loses nothing."""
-    if not transaction.is_implicit:
-        raise ActiveTransactionError(f"{change} cannot run inside a transaction block", hint="Send it before BEGIN or after COMMIT.")
-    if transaction.has_written or transaction.savepoints or transaction.draft is not None:
-        raise ActiveTransactionError(
-            f"{change} cannot run inside a transaction, and the open one has changed something",
-            hint="Call commit() or rollback() before it, or connect with autocommit.",
-        )
