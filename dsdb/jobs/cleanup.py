@@ -3,7 +3,8 @@
     DROP, TRUNCATE ─▶ garbage row in the catalogue ─ no reader left ─▶ every range: raise the threshold, clear ─▶ delete the row
 
 It also ends resumable imports whose client has not continued for IMPORT_AGE_S, and drops the temporary tables of sessions whose node was
-killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It runs `slot_watch` too.
+killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It runs `slot_watch` and
+`unused_layouts` too.
 
 Invariants:
 - A range is cleared only after its garbage collection threshold has passed the drop.  A statement that still reads the table at an older
@@ -23,11 +24,13 @@ import trio
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.slot_watch import SlotWatch
+from dsdb.jobs.unused_layouts import UnusedLayouts
 from dsdb.jobs.version_holds import VersionHolds
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
 from dsdb.ranges import Router
 from dsdb.sql.catalog.catalog import IndexGarbage
+from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.temporary import all_listed, discard
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
@@ -83,6 +86,9 @@ class Cleanup:
         """When this node first saw that another one is dead, by its clock."""
         self._interval_s = interval_s
         self.slot_watch = SlotWatch(transactions.begin, holds, is_leader)
+        self._layouts = UnusedLayouts(router, transactions, clock, holds)
+        self.catalogs: CatalogLeases | None = None
+        """Set by the node, which creates them later."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check and clear until cancelled."""
@@ -96,6 +102,13 @@ class Cleanup:
             await self._tasks.attempt("dropped tables", "imports in parts", self._give_up_imports, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "replication slots", self.slot_watch.step, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "list", self._step, expected=EXPECTED)
+            await self._tasks.attempt("dropped tables", "layouts", self._remove_layouts, expected=EXPECTED)
+
+    async def _remove_layouts(self) -> None:
+        if (catalogs := self.catalogs) is not None:
+            for table in await self._layouts.due_tables(catalogs):
+                name = f"layouts of table {table.table_id}"
+                await self._tasks.attempt("dropped tables", name, self._layouts.remove_from, table, catalogs, expected=EXPECTED)
 
     async def _drop_temporary(self) -> None:
         """Drop the temporary tables of sessions that cannot do so themselves, and unfinished copies of databases."""

@@ -307,7 +307,7 @@ class NodeParts:
             machines=self.directory.machines,
             is_outdated=self.directory.is_outdated,
         )
-        self.leases = CatalogLeases(
+        self.leases = self.cleanup.catalogs = CatalogLeases(
             node_id=self.identity.node_id,
             transactions=self.transactions.begin,
             fresh_timestamp=self.transactions.fresh_timestamp,

@@ -15,6 +15,7 @@ from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog.row_layouts import is_same_definition
 
 T = TypeVar("T")
 _OF_PARTITIONS = ("partitions", "family", "ancestors")
@@ -41,7 +42,7 @@ class RecordingCatalog(Catalog):
         # A copy, because a running plan may look up more in its thread.
         for (method, arguments), noted in self._lookups.copy().items():
             found = getattr(catalog, method)(*arguments)
-            if found is not noted and found != noted:
+            if found is not noted and found != noted and not is_same_definition(found, noted):
                 return False
         return catalog.format == self.format
 

@@ -29,7 +29,7 @@ from dsdb.sql.catalog.published_tables import sent_as
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.roles import RoleDescriptor
-from dsdb.sql.catalog.row_layouts import is_rewritten
+from dsdb.sql.catalog.row_layouts import is_rewritten, is_same_definition
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
@@ -150,7 +150,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         """Check that another catalogue has the descriptors that some changes replace, and not their names.  Raises SerializationError."""
         for key in keys:
             old, new = self.changes[key]
-            if catalog.descriptor(*key) != old:
+            if not is_same_definition(catalog.descriptor(*key), old):
                 raise changed_by_others(old or new, catalog)
             if new is not None and takes_name(old, new):
                 _check_free(new, catalog, self)

@@ -58,6 +58,17 @@ def is_rewritten(old: TableDescriptor, new: TableDescriptor) -> bool:
     return old.rows_id != new.rows_id and all(layout.layout_id != old.layout_id for layout in known_layouts(new))
 
 
+def is_same_definition(one: object, other: object) -> bool:
+    """Tell whether two descriptors, or sequences of them, are equal except for layouts that `dsdb.jobs.unused_layouts` has removed."""
+    if one == other:
+        return True
+    if isinstance(one, TableDescriptor) and isinstance(other, TableDescriptor):
+        return one.version == other.version and msgspec.structs.replace(one, layouts=other.layouts) == other
+    if isinstance(one, list | tuple) and isinstance(other, list | tuple):
+        return len(one) == len(other) and all(map(is_same_definition, one, other))
+    return False
+
+
 def with_columns(table: TableDescriptor, columns: Iterable[ColumnDescriptor]) -> TableDescriptor:
     """Return a table with other columns, and a layout for them.  Its rows keep their old layouts."""
     chosen = tuple(columns)

@@ -24,6 +24,7 @@ from copy import copy
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
+from dsdb.sql.catalog.row_layouts import is_same_definition
 from dsdb.sql.execute.context.services import Execution, LeftVersion, Moves, Services
 from dsdb.sql.ports.transactions import DeadlineExceededError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -75,7 +76,7 @@ def _is_concerned(execution: Execution, dependencies: RecordingCatalog, newest: 
 def _has_changed(tables: Collection[int], first: Catalog, later: Catalog) -> bool:
     """Tell whether one of some tables or their partitions has another descriptor, or a new fence."""
     has_new_fence = any(fence != first.fences.get(fence.table_id) for fence in later.fences_of(tables))
-    return has_new_fence or any(first.family(table_id) != later.family(table_id) for table_id in tables)
+    return has_new_fence or not all(is_same_definition(first.family(table_id), later.family(table_id)) for table_id in tables)
 
 
 def _move(execution: Execution, newest: Catalog) -> None:
