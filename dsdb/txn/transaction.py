@@ -377,6 +377,21 @@ class KvTransaction(TxnReads, eq=False):
         if error.is_aborted:
             self._take_new_attempt()
 
+    async def release_locks(self) -> None:
+        """Release all locks; see `dsdb.sql.ports.transactions.Transaction.release_locks`."""
+        if self._flushed is not None:
+            self.give_up()
+        elif self._locks is not None:
+            self._locks.end()
+        await self.wait_unlocked()
+
+    def repeat_commit(self, savepoint: int) -> None:
+        """Go on as a new attempt, with the reads and writes up to a savepoint."""
+        assert self._flushed is None, "its intents belong to the old attempt"
+        self.rollback_to(savepoint)
+        self._is_disturbed = self._is_committing = False
+        self._take_new_attempt()
+
     def _take_new_attempt(self) -> None:
         # The reads stay valid.  To the timestamp caches they are now another attempt's, which only causes a bump and a refresh.
         self._start_ts = self.start_ts

@@ -45,6 +45,7 @@ from dsdb.sql.catalog.node_lease import (
     retried,
 )
 from dsdb.sql.catalog.released.catalog_format import needed_format
+from dsdb.sql.catalog.row_layouts import is_same_definition
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import (
     CommitDisturbedError,
@@ -344,7 +345,7 @@ class CatalogLeases(NodeLease):
             with trio.CancelScope(shield=True), trio.move_on_after(_LIFT_S):
                 if not is_committing:
                     # Release the lock on the version: other changes wait for it.
-                    await txn.rollback()
+                    await txn.release_locks()
                 if promised_at:
                     await self._end_promises(promised_at)
                 if fenced and exclusion is None:
@@ -561,7 +562,7 @@ def _check_not_fenced(tables: Sequence[TableDescriptor], catalog: Catalog, owner
     """Raise SerializationError if another transaction has changed or fenced one of some tables."""
     for table in tables:
         present = catalog.fences.get(table.table_id)
-        if catalog.table_by_id(table.table_id) != table or (present is not None and present.owner != owner):
+        if not is_same_definition(catalog.table_by_id(table.table_id), table) or (present is not None and present.owner != owner):
             raise changed_by_others(table, catalog)
 
 
@@ -587,5 +588,5 @@ async def _commit_in_time(txn: Transaction, deadline: Timestamp) -> None:
         try:
             await txn.lock_writes(ROW_WAIT_S)
         except RowLockedError as error:
-            txn.give_up()
-            raise TransactionRetryError("another transaction has locked a row that the schema change has written") from error
+            await txn.release_locks()
+            raise TransactionRetryError("another transaction has locked a row that the schema change has written", error.key) from error

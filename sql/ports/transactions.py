@@ -202,6 +202,15 @@ class Transaction(Protocol):
     async def confirm_locks(self) -> None:
         """Before a commit, also one without writes, raise TransactionRetryError if another transaction may have had such a lock."""
 
+    async def release_locks(self) -> None:
+        """Release all locks, so that others need not wait while a failure is handled.  A flushed transaction is rolled back."""
+
+    def repeat_commit(self, savepoint: int) -> None:
+        """After a commit that certainly has failed, go on as a new attempt, with the reads and writes up to a savepoint.
+
+        Not for a transaction that has flushed, or was given up.
+        """
+
     async def check_locks(self, savepoint: int | None) -> None:
         """Below SERIALIZABLE, raise TransactionRetryError if a row has changed that was locked before a savepoint, or without one at all.
 

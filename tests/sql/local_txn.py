@@ -384,6 +384,12 @@ class LocalTransaction:
         self.writes.clear()
         self._unlock()
 
+    async def release_locks(self) -> None:
+        self._unlock()
+
+    def repeat_commit(self, savepoint: int) -> None:
+        self.rollback_to(savepoint)
+
     async def rollback(self) -> None:
         self.give_up()
         self.store.rolled_back += 1

@@ -18,7 +18,6 @@ Not here: CREATE and DROP DATABASE, and splits of ranges, which cannot be part o
 """
 
 from collections.abc import Sequence
-from functools import partial
 
 import trio
 
@@ -59,6 +58,7 @@ from dsdb.sql.execute.statements.planning import StatementPlanner
 from dsdb.sql.execute.statements.transactions.block_attempts import BlockAttempts
 from dsdb.sql.execute.statements.transactions.closed_tables import closed_tables
 from dsdb.sql.execute.statements.transactions.conflict_errors import error_of_block
+from dsdb.sql.execute.statements.transactions.draft_commit import commit_with_draft
 from dsdb.sql.execute.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.execute.statements.transactions.own_commit import OwnCommit
 from dsdb.sql.execute.statements.transactions.replay import PAUSE_SECONDS, Replayer
@@ -75,7 +75,6 @@ from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     DeadlineExceededError,
     DeadlockError,
-    Isolation,
     PortError,
     WriteBlockedError,
 )
@@ -537,14 +536,7 @@ class SessionTransactions:
                 await transaction.txn.confirm_locks()
 
     async def _commit_draft(self, session: SessionState, transaction: OpenTransaction, draft: CatalogDraft, temporary: OwnCommit) -> None:
-        services, txn, base = self._services, transaction.txn, transaction.catalog
-        assert base is not None, "a draft is one of something"
-        owner = txn.describe().attempt
-
-        def check(present: Catalog) -> None:
-            check_used(transaction.used, transaction.written, base, present, owner=owner)
-            if transaction.exclusion is not None and present.version != base.version:
-                draft.check_relatives(base, present)
+        services = self._services
 
         def committed() -> None:
             session.transaction = None
@@ -553,22 +545,7 @@ class SessionTransactions:
             report_committed(session, services)
             session.note_commit()
 
-        # Wait for row locks now: behind a fence their holders could not commit.  Weaker levels have locked their rows already.
-        timeout_s = session.lock_timeout_ms / 1000 or None
-        if txn.has_flushed:
-            await txn.flush(timeout_s)
-        elif txn.isolation is Isolation.SERIALIZABLE and any(map(base.table_by_id, transaction.written)):
-            await txn.lock_writes(timeout_s)
-        if txn.isolation is not Isolation.SERIALIZABLE:
-            # The commit writes the newest version of the catalogue, which a snapshot may not have.
-            txn.isolation = Isolation.READ_COMMITTED
-            txn.begin_statement()
-        for sequence in filter(None, map(draft.catalog.sequence_by_id, draft.own_sequences)):
-            transaction.own_sequences.store(sequence, txn)
-        is_alone, deadline = not transaction.has_rows, partial(session.locks.deadline_of_draft, txn)
-        await services.catalogs.commit_draft(
-            txn, draft, check, is_alone=is_alone, exclusion=transaction.exclusion, committed=committed, deadline=deadline
-        )
+        await commit_with_draft(session, transaction, draft, services, committed)
 
 
 def _note_failure(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:
