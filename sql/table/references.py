@@ -6,6 +6,7 @@ Keys of the parent's index identify what is referred to, so equal values of diff
 
 Invariants:
 - A row with a NULL in its foreign key refers to nothing.
+- A referenced key that only changes its spelling counts as updated, as in PostgreSQL.  So CASCADE copies the spelling.
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -16,7 +17,7 @@ from typing import Any, NamedTuple, Protocol
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
@@ -27,6 +28,7 @@ from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.types.key_forms import compare_alike, key_form
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.encoding.row_codec import encode_datum
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span
 
@@ -76,6 +78,9 @@ class Reference:
         ]
         self.is_alike = all(_are_alike(ours, theirs) for ours, theirs in kinds)
         """Whether equal values of child and parent are stored alike."""
+        has_action = foreign_key.on_update is not ForeignKeyAction.NO_ACTION
+        self._spelled = [at for at in self.parent_positions if has_action and not is_exact(parent.columns[at].type)]
+        """Positions of the parent's columns in which another spelling of an equal value starts ON UPDATE."""
         self._converters = None if self.is_alike else [_converter(ours, theirs) for ours, theirs in kinds]
         self._access = _access(child, [pairs[column_id] for column_id in ids]) if self.is_alike else None
 
@@ -106,8 +111,13 @@ class Reference:
         return {
             key: RemovedKey(old, new)
             for old, new in changes
-            if (key := self.key_in_parent(old)) is not None and (new is None or key != self.key_in_parent(new))
+            if (key := self.key_in_parent(old)) is not None
+            and (new is None or key != self.key_in_parent(new) or self._is_respelled(old, new))
         }
+
+    def _is_respelled(self, old: Row, new: Row) -> bool:
+        layouts = rows_of(self.parent).layout.columns if self._spelled else ()
+        return any(encode_datum(layouts[at], old[at]) != encode_datum(layouts[at], new[at]) for at in self._spelled)
 
     def child_values(self, row: Sequence[Datum]) -> list[Datum]:
         """Return the values of the foreign key in a row of the child, in the order of the parent's index."""
