@@ -43,13 +43,17 @@ def missing_parent(reference: Reference, row: Row) -> ForeignKeyViolationError:
 def referenced_row(reference: Reference, row: Row) -> ForeignKeyViolationError:
     """Return the error for a row of the parent whose old key other rows refer to."""
     child, key, parent = reference.child, reference.foreign_key, reference.parent
-    positions = {column.column_id: position for position, column in enumerate(parent.columns)}
-    spelled = spelled_key(parent, key.parent_columns, [row[positions[each]] for each in key.parent_columns])
+    # The ids in the foreign key are those of the table that it names, and `parent` may be a partition of that.
+    referenced = parent if reference.tree is None else reference.tree.table
+    positions = {column.name: position for position, column in enumerate(parent.columns)}
+    places = [positions[referenced.column_by_id(each).name] for each in key.parent_columns]
+    column_ids = tuple([parent.columns[at].column_id for at in places])
+    spelled = spelled_key(parent, column_ids, [row[at] for at in places])
     error = ForeignKeyViolationError(
         f'update or delete on table "{parent.name}" violates foreign key constraint "{key.name}" on table "{child.name}"',
         detail=f'Key {spelled} is still referenced from table "{child.name}".',
     )
-    error.shown_values = parent.table_id, key.parent_columns, f'Key is still referenced from table "{child.name}".'
+    error.shown_values = parent.table_id, column_ids, f'Key is still referenced from table "{child.name}".'
     return concerning(error, child, constraint=key.name)
 
 

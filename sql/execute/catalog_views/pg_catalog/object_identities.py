@@ -40,6 +40,7 @@ class Identity(NamedTuple):
 
 
 _RELATIONS = {"r": "table", "i": "index", "S": "sequence", "t": "toast table", "v": "view", "m": "materialized view", "c": "composite type"}
+_RELATIONS |= {"p": "table", "I": "index"}
 _ROUTINES = {"a": "aggregate", "p": "procedure"}
 _DEFAULT_RIGHTS = {"r": "relations", "S": "sequences", "f": "functions", "T": "types", "n": "schemas"}
 _KEYWORD_TYPES = frozenset(
