@@ -92,14 +92,12 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: froz
     if column.generated is not None:
         return f"{text} GENERATED ALWAYS AS ({display.expression(column.generated, table)}) STORED" if "generated" in options else text
     sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)
-    # A sequence that OWNED BY gave to the column is shared like any other in a default.
-    is_own = sequence is not None and sequence.owner_table_id == table.table_id
-    if column.identity is not None and sequence is not None and is_own and not (column.identity.is_default and sequence.owner_column_id):
+    # The sequence of a SERIAL column is shared, like any other in a default.
+    if column.identity is not None and sequence is not None and not column.identity.is_default:
         if "identity" in options:
             described = options_text(sequence, column.type)
             return f"{text} GENERATED {'ALWAYS' if column.identity.always else 'BY DEFAULT'} AS IDENTITY ({described})".replace(" ()", "")
-        if column.identity.always:
-            return text
+        return text
     default = display.default(column, table) if "defaults" in options else None
     if default is not None and sequence is not None:
         default = f"nextval({quoted_text(f'{quoted_name(binder.names.schema_of(sequence))}.{quoted_name(sequence.name)}')})"
