@@ -28,6 +28,7 @@ from dsdb.sql.bind.definitions.showing.table_text import (
     declared_sequence,
     index_texts,
     is_later,
+    partial_index_texts,
     relation_name,
     separate_sequences,
     target_texts,
@@ -230,7 +231,9 @@ class _Writer:
         for each, table, first in forms:
             yield from (_made("default", each, text, [each]) for text in _later_defaults(table, first, catalog))
         for each, table, first in forms:
-            later = msgspec.structs.replace(table, indexes=tuple([index for index in table.indexes if index not in first.indexes]))
+            later = msgspec.structs.replace(
+                table, indexes=tuple([one for one in table.indexes if one.is_valid and one not in first.indexes])
+            )
             yield from (_made("constraint", each, text, [each]) for text in index_texts(later, catalog))
             for text, validation, parent_id in _later_constraints(table, first, catalog):
                 needs = [each, self._order.graph.by_id[parent_id]] if parent_id else [each]
@@ -238,8 +241,7 @@ class _Writer:
                 checks += [_made("validation", each, validation, needs)] if validation is not None else []
             yield from (_made("constraint", each, text, [each]) for text in target_texts(later, catalog))
         yield from (_made("constraint", each, text, [each]) for each in self._objects for text in each.later_statements())
-        for each, table, _ in forms:
-            yield from (_made("constraint", each, text, [each]) for text in attach_texts(table, catalog))
+        yield from self._attachments()
         # A partition may change how the triggers of its parent fire.
         holders = [each for each in self._objects if isinstance(each, Table)]
         for each in sorted(holders, key=lambda each: len(catalog.ancestors(each.object_id))):
@@ -253,6 +255,14 @@ class _Writer:
         for each, table, _ in forms:
             if options := parameter_texts(ttl_parameters(table, catalog)):
                 yield _made("ttl", each, f"ALTER TABLE {relation_name(table, catalog)} SET ({', '.join(options)})", [each])
+
+    def _attachments(self) -> Iterator[CreateStatement]:
+        """Yield the statements that attach partitions, and then their indexes, from the leaves up."""
+        catalog = self._catalog
+        for each in self.tables:
+            yield from (_made("constraint", each, text, [each]) for text in attach_texts(self._tables[each.object_id], catalog))
+        for each in sorted(self.tables, key=lambda each: -len(catalog.ancestors(each.object_id))):
+            yield from (_made("constraint", each, text, [each]) for text in partial_index_texts(self._tables[each.object_id], catalog))
 
     def _comments(self) -> Iterator[CreateStatement]:
         """Yield the comments.  That on the database is left out, because a dump loads under any name."""
@@ -304,8 +314,9 @@ def _later_constraints(table: TableDescriptor, first: TableDescriptor, catalog: 
     """Yield the statements that add constraints after the rows, each with the one that validates it, if it is valid, and its parent."""
     name = relation_name(table, catalog)
     parents = {key.name: key.parent_id for key in table.foreign_keys}
-    for found, before in zip(constraints_of(table, catalog), constraints_of(first, catalog)):
-        if is_later(before):
+    later = {(each.kind, each.name) for each in constraints_of(first, catalog) if is_later(each)}
+    for found in constraints_of(table, catalog):
+        if (found.kind, found.name) in later:
             quoted = quoted_name(found.name)
             validation = f"ALTER TABLE {name} VALIDATE CONSTRAINT {quoted}" if found.is_valid else None
             yield f"ALTER TABLE {name} ADD CONSTRAINT {quoted} {found.definition} NOT VALID", validation, parents.get(found.name, 0)

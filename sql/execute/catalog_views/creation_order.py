@@ -88,7 +88,7 @@ class CreationOrder:
                 path.append((needed, iter(self.needs(needed))))
 
     def _first_form(self, table: TableDescriptor) -> TableDescriptor:
-        """Return a table without the defaults and checks that name relations or routines, and the indexes that need tables."""
+        """Return a table without the defaults and checks that name relations or routines, and the indexes that need other tables."""
         catalog, declared = self._catalog, self._declared
 
         def must_wait(text: str | None) -> bool:
@@ -102,7 +102,7 @@ class CreationOrder:
 
         def is_first(index: IndexDescriptor) -> bool:
             ids = [number for text in (index.predicate, *[key.text for key in index.expressions]) for number in ids_in(text or "")]
-            return not any(catalog.member(number) and self.needs_table(number) for number in ids)
+            return index.is_valid and not any(catalog.member(number) and self.needs_table(number) for number in ids)
 
         checks = [_replace(each, is_valid=False) if must_wait(each.expression) else each for each in table.checks]
         columns, indexes = tuple(map(column, table.columns)), tuple(filter(is_first, table.indexes))

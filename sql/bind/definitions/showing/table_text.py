@@ -91,6 +91,29 @@ def attach_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
         ]
 
 
+def partial_index_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
+    """Yield the statements for the indexes of a partitioned table that some partitions lack, and attach those that the others have.
+
+    They must follow ATTACH PARTITION, which would give such an index to every partition.
+    """
+    partial = msgspec.structs.replace(table, indexes=tuple([index for index in table.indexes if not index.is_valid]))
+    names = {index.name for index in partial.indexes}
+    yield from index_texts(partial, catalog)
+    for each in [each for each in constraints_of(partial, catalog) if each.name in names] if names else ():
+        yield f"ALTER TABLE ONLY {relation_name(table, catalog)} ADD CONSTRAINT {quoted_name(each.name)} {each.definition}{each.storage}"
+    yield from target_texts(partial, catalog)
+    for index in [each for each in partial.indexes if each.is_replica_identity]:
+        yield f"ALTER TABLE ONLY {relation_name(table, catalog)} REPLICA IDENTITY USING INDEX {quoted_name(index.name)}"
+    for partition in catalog.partitions(table.table_id) if names else ():
+        for index in [each for each in (partition.primary, *partition.indexes) if each.parent_index in names]:
+            above, own = _index_name(table, index.parent_index, catalog), _index_name(partition, index.name, catalog)
+            yield f"ALTER INDEX {above} ATTACH PARTITION {own}"
+
+
+def _index_name(table: TableDescriptor, name: str, catalog: Catalog) -> str:
+    return relation_name(msgspec.structs.replace(table, name=name), catalog)
+
+
 def is_later(constraint: Constraint) -> bool:
     """Tell whether a dump adds a constraint after the rows: a foreign key, or one that some rows may violate."""
     return constraint.kind == "FOREIGN KEY" or not constraint.is_valid
@@ -107,7 +130,7 @@ def target_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     for index in shown_indexes(table):
         actions = [f"ALTER {at} SET STATISTICS {target}" for at, target in enumerate(index.statistics_targets, start=1) if target >= 0]
         if actions:
-            texts.append(f"ALTER INDEX {relation_name(msgspec.structs.replace(table, name=index.name), catalog)} {', '.join(actions)}")
+            texts.append(f"ALTER INDEX {_index_name(table, index.name, catalog)} {', '.join(actions)}")
     return texts
 
 
@@ -199,7 +222,9 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
 def create_index_text(table: TableDescriptor, index: IndexDescriptor, catalog: Catalog) -> str:
     """Return the CREATE INDEX statement for an equal index."""
     using = f" USING {method_of(index)}" if index.method or index.is_brin else " USING HASH" if index.buckets else ""
-    return index_text(table, index, relation_name(table, catalog) + using, display_for_dumps(catalog, table))
+    return index_text(
+        table, index, "ONLY " * (not index.is_valid) + relation_name(table, catalog) + using, display_for_dumps(catalog, table)
+    )
 
 
 def index_text(table: TableDescriptor, index: IndexDescriptor, place: str, display: Display) -> str:
