@@ -19,7 +19,7 @@ from dsdb.sql.catalog.partitioning import PartitionKey, PartitionOf
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, TYPE_GRANTS, DefaultGrant, Grant, Right
-from dsdb.sql.types.collation import Locale
+from dsdb.sql.types.collation import Locale, built_in_collation
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType
@@ -188,6 +188,8 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Of a partitioned table: whether all partitions have it."""
     statistics_targets: tuple[int, ...] = ()
     """Of SET STATISTICS for each column of the key, -1 for the default; none if all have the default.  They have no effect."""
+    filled_in_format: int = 0
+    """The format of the version that filled it, if results that it needs were corrected in that (`released.corrected_functions`)."""
 
     @property
     def refuses_duplicates(self) -> bool:
@@ -395,7 +397,10 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
         """Return the type of each part of the partition key."""
         key = self.partition_key
         computed = {each.column_id: each.type for each in key.expressions} if key else {}
-        return [computed.get(number) or self.column_by_id(number).type for number in key.columns] if key else []
+        types = [computed.get(number) or self.column_by_id(number).type for number in key.columns] if key else []
+        if key is None or not key.collations:
+            return types
+        return [type_.with_collation(built_in_collation(name)) if name else type_ for type_, name in zip(types, key.collations)]
 
     def column(self, name: str) -> ColumnDescriptor | None:
         """Find a column by its exact name."""

@@ -50,6 +50,8 @@ class PartitionKey(msgspec.Struct, frozen=True, kw_only=True):
     """Grows if that partition may have rows, which reads of the past would then miss or wrongly find."""
     truncations: int = 0
     """Counts TRUNCATE of the whole table.  A publication through the root sends that, and not TRUNCATE of partitions."""
+    collations: tuple[str, ...] = ()
+    """As of `IndexDescriptor`.  Released versions left them out, so their tables keep the order in which they have placed their rows."""
 
 
 class PartitionBound(msgspec.Struct, frozen=True, kw_only=True):

@@ -10,6 +10,7 @@ from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_C
 _MODULES = """
     aggregates texts.bit_strings conditional enums texts.formatting times.from_char texts.hashes json numbers.math numbers.number_format
     operators search sets texts.strings texts.byte_strings texts.letter_cases texts.match_positions texts.similar texts.trigrams
+    texts.collated_patterns
     texts.unicode_forms times.time_zones times.general times.to_char vectors arrays.building arrays.quantified arrays.subscripts
     arrays.search arrays.texts times.timetz domains extensions.accents extensions.citext extensions.digests extensions.hstore
     extensions.ltree extensions.uuids network.inet network.macaddr ranges.operations sessions.catalog_functions sessions.effects

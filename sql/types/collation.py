@@ -188,6 +188,11 @@ def collation_key(locale: str, is_deterministic: bool, text: str) -> bytes:
     return sort_key_of(locale)(text) + text.encode() if is_deterministic else sort_key_of(locale)(text)
 
 
+def is_turkic(locale: str) -> bool:
+    """Tell whether the lower case of I has no dot in a locale."""
+    return re.match(r"(tr|az)($|[-_@])", locale) is not None
+
+
 def in_case(method: str, text: str, locale: str) -> str:
     """Change the case of a text by the rules of a locale.  method: toLower, toUpper or toTitle.  Raises SqlErrors."""
     sort_key_of(locale)

@@ -19,7 +19,9 @@ from tests.differential.test_locales import answer
 
 pytestmark = pytest.mark.long
 
-STATEMENTS = [line for line in Path(__file__).with_name("partitions.sql").read_text().splitlines() if line and not line.startswith("--")]
+
+def statements_of(name: str) -> list[str]:
+    return [line for line in Path(__file__).with_name(name).read_text().splitlines() if line and not line.startswith("--")]
 
 
 @pytest.fixture(scope="module")
@@ -48,13 +50,61 @@ def test_the_script_and_its_dump_equal_those_of_postgresql(server: Server) -> No
             pytest.skip(str(error))
         targets = [new_database(each, "parted", "") for each in (postgres, server.url)]
         connections = [exits.enter_context(psycopg.connect(target, autocommit=True)) for target in targets]
-        answers = [(code, *[answer(each, code) for each in connections]) for code in STATEMENTS]
+        answers = [(code, *[answer(each, code) for each in connections]) for code in statements_of("partitions.sql")]
         assert [each for each in answers if each[1] != each[2]] == []
         theirs, ours = [psql(target, "-c", r"\d+ m", "-c", r"\d+ m_2", "-c", r"\d+ m_rest", "-c", r"\dP", "-A") for target in targets]
         assert ours == theirs.replace("postgres", "root")
         loaded = new_database(server.url, "from_postgres", "")
         psql(loaded, text=installed_tools()[0].dump(targets[0], "--no-owner"))
         assert dumped(targets[1]) == dumped(targets[0]) == dumped(loaded)
+
+
+def test_foreign_keys_and_copied_tables_act_as_in_postgresql(server: Server) -> None:
+    with contextlib.ExitStack() as exits:
+        try:
+            postgres = exits.enter_context(run_postgres())
+        except NoPostgresError as error:
+            pytest.skip(str(error))
+        connections = [
+            exits.enter_context(psycopg.connect(new_database(each, "keys", ""), autocommit=True)) for each in (postgres, server.url)
+        ]
+        answers = [(code, *[answer(each, code) for each in connections]) for code in statements_of("foreign_keys.sql")]
+        assert [each for each in answers if each[1] != each[2]] == []
+
+
+def test_copies_keep_partial_indexes_and_the_collation_of_a_key(server: Server, tmp_path: Path) -> None:
+    made = """
+        CREATE TABLE t (k int NOT NULL, v int CHECK (v > 0)) PARTITION BY LIST (k); CREATE TABLE one PARTITION OF t FOR VALUES IN (1);
+        CREATE TABLE mid PARTITION OF t DEFAULT PARTITION BY LIST (k); CREATE TABLE two PARTITION OF mid FOR VALUES IN (2);
+        CREATE TABLE three PARTITION OF mid FOR VALUES IN (3); INSERT INTO t VALUES (1, 1), (2, 1), (3, 1), (3, 1); CREATE INDEX ON t (v);
+        CREATE UNIQUE INDEX i ON ONLY t (k); CREATE UNIQUE INDEX i1 ON one (k); CREATE UNIQUE INDEX im ON ONLY mid (k);
+        CREATE UNIQUE INDEX i2 ON two (k); ALTER INDEX im ATTACH PARTITION i2; ALTER INDEX i ATTACH PARTITION i1;
+        ALTER INDEX i ATTACH PARTITION im; COMMENT ON INDEX i IS 'waits'; ALTER TABLE ONLY t ADD PRIMARY KEY (k) INCLUDE (v);
+        ALTER TABLE ONLY t ADD UNIQUE (v, k); ALTER TABLE one ADD PRIMARY KEY (k) INCLUDE (v); ALTER INDEX t_pkey ATTACH PARTITION one_pkey;
+        CREATE TABLE s (s text PRIMARY KEY) PARTITION BY RANGE (s COLLATE "C"); CREATE TABLE high PARTITION OF s DEFAULT;
+        CREATE TABLE low PARTITION OF s FOR VALUES FROM (MINVALUE) TO ('m'); INSERT INTO s VALUES ('Zoe')"""
+    query = """
+        SELECT indexrelid::regclass::text, indisvalid, inhparent::regclass, obj_description(indexrelid, 'pg_class'), (SELECT s FROM low),
+            pg_get_partkeydef('s'::regclass), (SELECT count(*) FROM t), (SELECT count(*) FROM pg_constraint WHERE conindid = indexrelid)
+        FROM pg_index JOIN pg_class c ON c.oid = indrelid LEFT JOIN pg_inherits ON inhrelid = indexrelid
+        WHERE relnamespace = 'public'::regnamespace ORDER BY 1"""
+    locale, own_url = "LOCALE 'en_US.UTF-8'", server.url.replace("postgresql:", "dsdb:").rpartition("/")[0]
+    with psycopg.connect(new_database(server.url, "waiting", locale), autocommit=True) as connection:
+        connection.execute(made)
+        connection.execute(f"BACKUP DATABASE waiting INTO '{tmp_path}/backup'")
+        connection.execute(f"RESTORE DATABASE waiting FROM '{tmp_path}/backup' INTO waiting_restored")
+        expected = answer(connection, query)
+    assert isinstance(expected, list)
+    assert [b"im", b"f", b"i", None, b"Zoe", b'RANGE (s COLLATE "C")', b"4", b"0"] in expected
+    new_database(server.url, "waiting_cloned", "TEMPLATE waiting")
+    new_database(server.url, "waiting_loaded", locale)
+    with dsdb.connect(f"{own_url}/waiting", autocommit=True) as own:
+        list(dump(own, str(tmp_path / "dump"), "parquet"))
+    with dsdb.connect(f"{own_url}/waiting_loaded", autocommit=True) as own:
+        list(load(own, str(tmp_path / "dump"), warn=pytest.fail))
+    for name in ("waiting_restored", "waiting_cloned", "waiting_loaded"):
+        with psycopg.connect(make_conninfo(server.url, dbname=name), autocommit=True) as connection:
+            assert answer(connection, query) == expected, name
 
 
 def test_a_read_of_the_past_does_not_miss_a_detached_partition(server: Server) -> None:

@@ -61,7 +61,11 @@ MIGRATION = (
     "NOTIFY migrated",
 )
 """A transaction with locks and a notification.  It must not wait for the end of an upgrade."""
-NEWEST_DEFINITIONS = ("CREATE TABLE {}.ids (id XID8)", "CREATE VIEW {}.acting AS SELECT current_role AS name")
+NEWEST_DEFINITIONS = (
+    "CREATE VIEW {}.bytewise AS SELECT 'B' ~<~ 'a' AS is_less",
+    "CREATE TABLE {}.ids (id XID8)",
+    "CREATE VIEW {}.acting AS SELECT current_role AS name",
+)
 """No released version can read these, so they must wait for the end of an upgrade."""
 
 

@@ -78,7 +78,7 @@ def test_an_old_index_on_a_function_that_is_now_parsed_otherwise_waits_for_reind
     with dsdb.connect(autocommit=True) as connection:
         connection.execute("CREATE TABLE t (id int PRIMARY KEY, x int)")
         with monkeypatch.context() as as_released:
-            as_released.setattr("dsdb.sql.bind.definitions.indexes.newly_filled", lambda index: index)
+            as_released.setattr("dsdb.sql.bind.definitions.indexes.newly_filled", lambda table, index, catalog: index)
             for name, value in (("plain", "x * 2"), ("named", "x OPERATOR(pg_catalog.*) 2 + 1")):
                 connection.execute(f"CREATE FUNCTION {name}(x int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN {value}; END'")
                 connection.execute(f"CREATE INDEX by_{name} ON t ({name}(x))")

@@ -20,7 +20,7 @@ def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None
         await database.found()
         with monkeypatch.context() as released:
             released.setitem(json_text._TYPE_NAMES, int, "numeric")
-            released.setattr(indexes, "newly_filled", lambda index: index)
+            released.setattr(indexes, "newly_filled", lambda table, index, catalog: index)
             await database.run(session, "CREATE TABLE t (id INT PRIMARY KEY, d JSONB)")
             await database.run(session, "CREATE INDEX numbers ON t ((d::int)) WHERE jsonb_typeof(d) = 'number'")
             await database.run(session, "INSERT INTO t VALUES (1, '7'), (2, '8')")
@@ -32,6 +32,36 @@ def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None
         plan = await shown(database, session, f"EXPLAIN {QUERY}")
         assert "using numbers" in plan
         assert "REINDEX" not in plan
+        database.close()
+
+    trio.run(run)
+
+
+@pytest.mark.parametrize(
+    ("key", "is_outdated"),
+    [
+        ("substring(s FROM '^(http|https)')", True),
+        ("regexp_replace(s, 'a|b', '')", True),
+        ("(s ~* 's')::text", True),
+        ("(tr ILIKE 'i')::text", True),
+        ("(tr ~ 'i')::text", True),
+        ("substring(s FROM 1 FOR 3)", False),
+        ("(s ILIKE 'i' OR s ~ 'i')::text", False),
+        ("(tr LIKE 'i')::text", False),
+    ],
+)
+def test_indexes_on_corrected_patterns_wait_for_reindex(key: str, is_outdated: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> None:
+        database, session, query = LocalDatabase(), SessionState(), f"EXPLAIN SELECT id FROM t WHERE {key} = 'x'"
+        await database.found()
+        await database.run(session, 'CREATE TABLE t (id INT PRIMARY KEY, s TEXT, tr TEXT COLLATE "tr-x-icu")')
+        with monkeypatch.context() as released:
+            released.setattr(indexes, "newly_filled", lambda table, index, catalog: index)
+            await database.run(session, f"CREATE INDEX matched ON t (({key}))")
+        plan = await shown(database, session, query)
+        assert ("REINDEX" in plan, "using matched" in plan) == (is_outdated, not is_outdated)
+        await database.run(session, "REINDEX TABLE t")
+        assert "using matched" in await shown(database, session, query)
         database.close()
 
     trio.run(run)

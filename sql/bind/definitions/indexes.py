@@ -37,9 +37,9 @@ from dsdb.sql.parse.schema.indexes import ColumnName, CreateIndexStatement, Inde
 from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.table.key_buckets import BUCKETS_MAX
-from dsdb.sql.types.collation import DEFAULT_NAME
+from dsdb.sql.types.collation import C_COLLATION, CODE_POINTS, DEFAULT_NAME
 from dsdb.sql.types.key_forms import compare_alike
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import TEXT, SqlType
 
 BUCKETS_DEFAULT = 8
 """Buckets of USING HASH without a number."""
@@ -105,7 +105,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
         )
         if finds_nearest(new) and expressions:
             _check_cast(self.keys[0].value.unnest(), table, self.method)
-        new = newly_filled(self._with_classes(new, table, binder))
+        new = newly_filled(table, self._with_classes(new, table, binder), binder.catalog)
         return msgspec.structs.replace(
             table,
             indexes=(*table.indexes, new),
@@ -129,7 +129,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
                 names, options = [re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", name) for name in names], ()
                 index = msgspec.structs.replace(index, parameters=())
         classes = tuple([checked_class(name, method_of(index), type_) for name, type_ in zip(names, types)])
-        collations = tuple([_idle_collation(key, table, binder) for key in self.keys])
+        collations = tuple([idle_collation(key, table, binder) for key in self.keys])
         return msgspec.structs.replace(
             index,
             operator_classes=classes if any(classes) else (),
@@ -221,11 +221,13 @@ def _class_options(key: IndexKey) -> tuple[str, ...]:
     return with_parameters((), key.class_options, known or {})
 
 
-def _idle_collation(key: IndexKey, table: TableDescriptor, binder: StatementBinder) -> str:
-    """Return the name of a built-in collation that a key has in place of its own, although both order alike; else ""."""
+def idle_collation(key: IndexKey, table: TableDescriptor, binder: StatementBinder) -> str:
+    """Return the name of a built-in collation that a key has in place of its own, and that `bound_keys` leaves out; else ""."""
     if not isinstance(key.value, exp.Collate) or _without_own_collation(key.value, table, binder) is key.value:
         return ""
     given, own = [type_.item_collation for type_ in _collated_types(key.value, table, binder)]
+    if given is not None and given.collation_id and given.locale == CODE_POINTS and own is None and binder.database.keyed(TEXT) != TEXT:
+        return C_COLLATION.name  # it orders as the user's collation does, and the database does not
     return "" if given == own or (given is not None and given.collation_id) else DEFAULT_NAME if given is None else given.name
 
 

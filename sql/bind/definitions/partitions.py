@@ -10,7 +10,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.indexes import bare_key, bound_keys
+from dsdb.sql.bind.definitions.indexes import bare_key, bound_keys, idle_collation
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS
@@ -38,12 +38,14 @@ from dsdb.sql.table.partitions.hashing import hash_of_type
 from dsdb.sql.table.partitions.levels import NONE, Level, bound_of, levels_in_two
 from dsdb.sql.table.partitions.tree import operands_of
 from dsdb.sql.table.table_rows import out_of_range
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_codec import encode_datum
 from dsdb.storage.errors import ValueRangeError
 
 KEY_PARTS_MAX = 32
+FORMAT_OF_KEY_COLLATIONS = 5
+"""The first format of the catalogue with `PartitionKey.collations`."""
 _replace = msgspec.structs.replace
 _ENDS = {"minvalue": MINVALUE, "maxvalue": MAXVALUE}
 
@@ -59,12 +61,18 @@ def with_partition_key(table: TableDescriptor, clause: PartitionBy, binder: Stat
         raise InvalidObjectDefinitionError('cannot use "list" partition strategy with more than one column')
     for key in clause.keys:
         _check_columns(key.value, table)
+    keys = [_replace(key, value=bare_key(key.value)) for key in clause.keys]
     try:
-        columns, computed = bound_keys([_replace(key, value=bare_key(key.value)) for key in clause.keys], table, binder)
+        columns, computed = bound_keys(keys, table, binder)
     except InvalidObjectDefinitionError:
         raise InvalidObjectDefinitionError("functions in partition key expression must be marked IMMUTABLE") from None
     expressions = tuple([KeyExpression(each.column_id, each.text, each.type) for each in computed])
     new = PartitionKey(strategy=strategy, columns=tuple([part.column_id for part in columns]), expressions=expressions)
+    collations = tuple([idle_collation(key, table, binder) for key in keys])
+    # A name that decides no row's place is not worth a refusal during an upgrade.
+    changes_order = strategy is PartitionStrategy.RANGE and binder.database.keyed(TEXT) != TEXT
+    if any(collations) and (changes_order or binder.catalog.format >= FORMAT_OF_KEY_COLLATIONS):
+        new = _replace(new, collations=collations)
     table = _replace(table, partition_key=new, next_column_id=table.next_column_id + len(expressions))
     for key, type_ in zip(clause.keys, table.partition_types()):
         _check_type(type_, key.operator_class, strategy)

@@ -39,7 +39,7 @@ def ordered(element: exp.Expr, node: exp.Expr) -> exp.Ordered:
     refuse_conflict(type_of(refuse_order(node)))
     if not isinstance(element, exp.Ordered):
         return exp.Ordered(this=node, desc=False, nulls_first=False)
-    refuse_clauses(element, "this", "desc", "nulls_first")
+    refuse_clauses(element, "this", "desc", "nulls_first", "using")
     return exp.Ordered(this=node, desc=bool(element.args.get("desc")), nulls_first=bool(element.args.get("nulls_first")))
 
 

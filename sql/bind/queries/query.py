@@ -46,6 +46,7 @@ from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equ
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, collation_of_type, common_collation, refuse_conflict
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import canonical_value
+from dsdb.sql.bind.scalars.pattern_order import in_asked_order
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -178,8 +179,8 @@ def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, 
     select, columns = _wrap(state, inner)
     scope = QueryScope((Relation(alias="", columns=inner.columns),), inner.columns, environment.parent, environment.ctes)
     keys = [(each, _order_key(state, each.this, columns, scope, node)) for each in (order.expressions if order else ())]
-    if database_order() is not None:
-        keys = [(element, sorted_value(with_columns(key, dict(select.outputs)))) for element, key in keys]
+    if database_order() is not None or any(element.args.get("using") for element, _ in keys):
+        keys = [(element, sorted_value(in_asked_order(element, with_columns(key, dict(select.outputs))))) for element, key in keys]
     elements = [ordered(element, key) for element, key in keys if not is_constant(key)]
     return BoundQuery(tree=with_limits(state, replace(select, order=tuple(elements)), node, environment), columns=columns)
 

@@ -34,6 +34,7 @@ from dsdb.sql.bind.scalars.coerce import refuse_equality
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import equality_key, make_call
+from dsdb.sql.bind.scalars.pattern_order import has_other_order, in_asked_order
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.errors import (
     AmbiguousColumnError,
@@ -231,15 +232,22 @@ def _orders(state: QueryState, select: exp.Select, scope: QueryScope, items: Seq
         return []
     bound: list[exp.Ordered] = []
     for element in order.expressions:
-        if isinstance(element.this, exp.Tuple):
+        if isinstance(element.this, exp.Tuple) and not element.args.get("using"):
             # Rows compare column by column.  Numbers and names of output columns do not count within them.
             bound += [ordered(element, state.scalar(raw, scope, Clause.ORDER_BY)) for raw in element.this.expressions]
             continue
         raw = element.this
         item = _reference(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
         node = _output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.ORDER_BY), items)
-        bound.append(ordered(element, node))
+        bound.append(ordered(element, _asked_key(element, node, items)))
     return bound
+
+
+def _asked_key(element: exp.Expr, node: exp.Expr, items: Sequence[_Item]) -> exp.Expr:
+    """Return a key in the order that USING asks for.  An output keeps its collation, so then the key is a value of its own."""
+    if has_other_order(element, node):
+        node = next((each.bound for each in items if _is_output(node, [each])), node)
+    return in_asked_order(element, node)
 
 
 def _output(item: _Item) -> exp.Expr:
@@ -273,6 +281,9 @@ def _distinct_on(
     for raw in on.expressions if isinstance(on, exp.Tuple) else [on.this if isinstance(on, exp.Paren) else on]:
         item = _reference(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
         nodes.append(_output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.SELECT), items))
+    for element in [each for each in (select.args["order"].expressions if orders else ()) if each.args.get("using")]:
+        asked = [_asked_key(element, node, items) if type_of(node).is_text else node for node in nodes]
+        nodes = [key if _is_among(key, [order.this for order in orders]) else node for key, node in zip(asked, nodes)]
     for index, order in enumerate(orders):
         before = [earlier.this for earlier in orders[:index]]
         if not _is_among(order.this, nodes) and not all(_is_among(node, before) for node in nodes):
@@ -379,7 +390,7 @@ def _with_outputs(
 def _sort_key(key: exp.Expr, items: Sequence[_Item]) -> exp.Expr:
     """Return a key with the database's order.  An output gets that order itself, so that the key stays its bare name."""
     item = next((item for item in items if _is_output(key, [item])), None)
-    if item is None:
+    if item is None or type_of(key).named_collation is not None:
         return sorted_value(key)
     if (value := sorted_value(item.bound)) is not item.bound:
         declared = item.column.declared and item.column.declared.with_collation(type_of(value).item_collation)

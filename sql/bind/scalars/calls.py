@@ -44,6 +44,7 @@ from dsdb.sql.bind.scalars.json_constructors import (
 from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_TEST, populated
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
+from dsdb.sql.bind.scalars.pattern_order import in_asked_order
 from dsdb.sql.bind.scalars.ranges import constructed
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, with_gathered_rows
@@ -454,7 +455,7 @@ def _distinct(call: exp.Expr, is_windowed: bool, position: int | None) -> exp.Ex
         raise InvalidColumnReferenceError(message, position=position)
     for argument in arguments:
         refuse_equality(argument)
-    if call.name != "count":
+    if call.name != "count" and all(type_of(key.value).named_collation is None for key in sort_keys_of(call)):
         # The aggregate gets the distinct values in their order.
         call.set("expressions", [sorted_value(call.expressions[0]), *call.expressions[1:]])
     IS_DISTINCT.put(call)
@@ -462,7 +463,7 @@ def _distinct(call: exp.Expr, is_windowed: bool, position: int | None) -> exp.Ex
 
 
 def _bind_ordered(node: exp.Expr, binder: Binder) -> exp.Ordered:
-    bound = refuse_order(binder.bind(node.this))
+    bound = refuse_order(in_asked_order(node, binder.bind(node.this)))
     value = sorted_value(coerce(bound, TEXT) if is_unknown(bound) else bound)
     return exp.Ordered(this=value, desc=bool(node.args.get("desc")), nulls_first=bool(node.args.get("nulls_first")))
 

@@ -30,6 +30,7 @@ from dsdb.sql.bind.scalars.coerce import (
 from dsdb.sql.bind.scalars.conditions import comparable, compare, negated, row_of
 from dsdb.sql.bind.scalars.hstore_calls import populated_row
 from dsdb.sql.bind.scalars.overloads import choose_overload, fit_arguments, fold_time, make_call
+from dsdb.sql.bind.scalars.pattern_order import PATTERN_COMPARISONS, compare_code_points
 from dsdb.sql.bind.scalars.row_values import check_comparable
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
@@ -76,6 +77,8 @@ def _bind_operator(node: exp.Expr, binder: Binder) -> exp.Expr:
     if name == "<=>" and row_of(node.this) is not None:
         return binder.bind(exp.NullSafeEQ(this=copy_of(node.this), expression=copy_of(node.expression)))
     left, right = binder.bind(node.this), binder.bind(node.expression)
+    if name in PATTERN_COMPARISONS:
+        return compare_code_points(name, left, right, position_of(node))
     if name == "#=":
         return populated_row([left, right], position_of(node))
     if name in _IMAGE_OPERATORS and type_of(left).is_row and type_of(right).is_row:

@@ -39,6 +39,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_fixed_length,
     without_relabelling,
 )
+from dsdb.sql.bind.scalars.collated_patterns import ilike_in_collation, with_letters_of
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation, present_locale
 from dsdb.sql.bind.scalars.database_order import database_order, in_database_order
 from dsdb.sql.bind.scalars.meant_types import as_meant
@@ -214,6 +215,9 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
             return make_call(IN_ASCII[name], arguments, position)
         return make_call(IN_LOCALE[name], [*arguments, constant(cases, TEXT)], position)
     fitted, common = fit_arguments(overload, arguments)
+    if (ilike := ilike_in_collation(overload, fitted, collation)) is not None:
+        return at_position(ilike, position)
+    fitted = with_letters_of(overload, fitted, collation)
     if is_collated and common is not None:
         fitted = in_order_of(collation, fitted)
     if name in _ORDERING and common is not None and named(collation) is None and (order := database_order()) is not None:

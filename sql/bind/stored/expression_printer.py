@@ -434,6 +434,8 @@ class ExpressionPrinter:
             case exp.Ordered():
                 descending, nulls_first = bool(node.args.get("desc")), bool(node.args.get("nulls_first"))
                 nulls = "" if descending == nulls_first else " NULLS FIRST" if nulls_first else " NULLS LAST"
+                if symbol := node.args.get("using"):
+                    return f"{self.sort_key(node.this)} USING {symbol} NULLS {'FIRST' if nulls_first else 'LAST'}"
                 return f"{self.sort_key(node.this)}{' DESC' if descending else ''}{nulls}"
             case exp.Filter():
                 return f"{self.text(node.this)} FILTER (WHERE {self.text(node.expression.this)})"

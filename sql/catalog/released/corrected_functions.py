@@ -11,29 +11,56 @@ import re
 
 import msgspec
 
-from dsdb.sql.catalog.descriptors import IndexDescriptor
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.indexed_routines import indexed_routine_ids, reached
+from dsdb.sql.types.sql_type import TypeName
 
 _CORRECTED = re.compile(r"jsonb?_typeof|jsonb_path_|@\?|@@|make_timestamptz|\bFF[1-6]\b|\bMSK\b", re.IGNORECASE)
 """What the texts of such expressions contain.  A name that merely looks so costs speed until REINDEX, never a row."""
 _PARSED_OTHERWISE = re.compile(r"\b(?:OPERATOR|like)\s*\(|~~|\^@|!~\*?\s*(?:ANY|ALL|SOME)\b", re.IGNORECASE)
 """The same for the bodies of users' functions: b55d6884 gave these forms another precedence or meaning."""
+_CORRECTED_IN_5 = re.compile(r"regexp_|~\*(?<!~~\*)|\(\?[a-z]*i|\bsubstring\s*\((?![^,()']*(?:,|\sFROM)\s*\d)", re.IGNORECASE)
+"""The same for 96ead508, which chose other groups of regular expressions, and ignored the case of more letters."""
+_MATCHES = re.compile(r"~|\b(?:I?LIKE|SIMILAR|RLIKE|REGEXP)\b", re.IGNORECASE)
+_COLLATED_MATCHES = re.compile(r"~\*|(?<!~)~(?!~)|\b(?:ILIKE|SIMILAR|RLIKE|REGEXP)\b", re.IGNORECASE)
+"""The operators in which 96ead508 ignored the collation.  For CITEXT they are `_MATCHES`."""
+_FORMAT_OF_PATTERNS = 5
 
 
-def _uses_corrected(index: IndexDescriptor) -> bool:
-    return any(_CORRECTED.search(text) for text in (index.predicate or "", *(key.text for key in index.expressions)))
+def _texts(index: IndexDescriptor) -> list[str]:
+    return [*filter(None, [index.predicate]), *(key.text for key in index.expressions)]
 
 
-def is_outdated(index: IndexDescriptor, names: Names | None) -> bool:
+def _bodies(index: IndexDescriptor, catalog: CatalogSnapshot | None) -> list[str]:
+    routines = () if catalog is None else map(catalog.routine_by_id, reached(indexed_routine_ids(index), catalog))
+    return [each.body for each in routines if each is not None]
+
+
+def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodies: list[str]) -> bool:
+    text = " ".join([*_texts(index), *bodies])
+    types = [column.type for column in table.columns if re.search(rf"(?<!\w){re.escape(column.name)}(?!\w)", text)]
+    if any((type_.element or type_).name is TypeName.CITEXT for type_ in types) and _MATCHES.search(text):
+        return True
+    is_collated = (index.locale and index.locale.cases) or "COLLATE" in text.upper() or any(type_.named_collation for type_ in types)
+    return bool(_CORRECTED_IN_5.search(text) or (is_collated and _COLLATED_MATCHES.search(text)))
+
+
+def is_outdated(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> bool:
     """Tell whether the entries of an index may differ from what its expressions give.  names: None to ignore users' functions."""
+    if not (index.expressions or index.predicate):
+        return False
+    bodies = _bodies(index, None if names is None else names.catalog)
+    if index.filled_in_format < _FORMAT_OF_PATTERNS and _has_corrected_patterns(table, index, bodies):
+        return True
     if index.has_corrected_entries:
         return False
-    routines = () if names is None else map(names.catalog.routine_by_id, reached(indexed_routine_ids(index), names.catalog))
-    return _uses_corrected(index) or any(each is not None and _PARSED_OTHERWISE.search(each.body) for each in routines)
+    return any(map(_CORRECTED.search, _texts(index))) or any(map(_PARSED_OTHERWISE.search, bodies))
 
 
-def newly_filled(index: IndexDescriptor) -> IndexDescriptor:
-    """Return an index whose entries this version computes.  The mark keeps older nodes from it, so only indexes that need it get it."""
-    needs_mark = _uses_corrected(index) or bool(indexed_routine_ids(index))
-    return msgspec.structs.replace(index, has_corrected_entries=needs_mark, collation_version="")
+def newly_filled(table: TableDescriptor, index: IndexDescriptor, catalog: CatalogSnapshot) -> IndexDescriptor:
+    """Return an index whose entries this version computes.  A mark keeps older nodes from it, so only indexes that need one get it."""
+    needs_mark = any(map(_CORRECTED.search, _texts(index))) or bool(indexed_routine_ids(index))
+    format = _FORMAT_OF_PATTERNS if _has_corrected_patterns(table, index, _bodies(index, catalog)) else 0
+    return msgspec.structs.replace(index, has_corrected_entries=needs_mark, filled_in_format=format, collation_version="")

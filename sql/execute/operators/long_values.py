@@ -13,7 +13,7 @@ from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
-from dsdb.sql.functions.texts.patterns.translation import may_backtrack
+from dsdb.sql.functions.texts.patterns.translation import may_be_slow
 from dsdb.sql.functions.texts.regex import takes_pattern
 from dsdb.sql.plan.assumptions import LENGTHENING
 from dsdb.sql.resources.memory_budget import Holding
@@ -72,7 +72,7 @@ def _pattern_parts(call: Scalar) -> list[Scalar]:
 
 def _backtracks(value: Any) -> bool:
     """Tell whether a value may be a regular expression that takes long even for a short text, or an array with one."""
-    return may_backtrack(value) if type(value) is str else type(value) is tuple and any(map(_backtracks, value))
+    return may_be_slow(value) if type(value) is str else type(value) is tuple and any(map(_backtracks, value))
 
 
 def may_lengthen(scalars: Sequence[Scalar]) -> bool:

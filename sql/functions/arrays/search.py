@@ -3,6 +3,7 @@
 import bisect
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
+from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullNotAllowedError
@@ -10,6 +11,7 @@ from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.sort_keys import engine_item_keys, engine_sort_key
+from dsdb.sql.functions.texts.collated_patterns import ilike_in
 from dsdb.sql.functions.texts.regex import matches
 from dsdb.sql.functions.texts.strings import like
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, array_of
@@ -206,8 +208,14 @@ for _symbol, _compare in _COMPARE.items():
         )
 
 
+def _ilike_items(is_all: bool, text: str | None, patterns: Array | None, locale: str) -> Any:
+    return _quantified(partial(ilike_in, locale=locale), is_all=is_all)([TEXT], BOOL)(text, patterns)
+
+
 def _define_patterns() -> None:
     """Define LIKE ANY and alike."""
+    for word in ("ANY", "ALL"):
+        define(f"ILIKE_IN_{word}(text, text[], text) -> bool", engine="{udf}", evaluate=partial(_ilike_items, word == "ALL"), strict=False)
     for symbol, match in {"~~": like(False), "~~*": like(True), "~": matches(False), "~*": matches(True)}.items():
         for word in ("ANY", "ALL"):
             evaluate = _quantified(match, is_all=word == "ALL")([TEXT], BOOL)

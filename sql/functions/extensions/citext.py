@@ -9,8 +9,7 @@ import msgspec
 from dsdb.sql.functions.arrays.texts import matches_text
 from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, define
 from dsdb.sql.functions.texts.regex import regexp_match, regexp_replace, regexp_split
-from dsdb.sql.functions.texts.strings import upper
-from dsdb.sql.types.builtin.strings import lower
+from dsdb.sql.types.builtin.strings import lower, upper
 
 IGNORING_CASE = {"~~": "~~*", "~": "~*"}
 """The operator of texts that an operator of CITEXT equals."""

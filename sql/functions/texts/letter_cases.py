@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from dsdb.sql.functions.registry import define
-from dsdb.sql.types.collation import in_case
+from dsdb.sql.types.collation import in_case, is_turkic
 from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import SqlType
 
@@ -20,7 +20,7 @@ _TURKIC = str.maketrans({"I": "\u0131", "\u0130": "i"})
 
 
 def _folded(text: str, locale: str) -> str:
-    return (text.translate(_TURKIC) if locale[:2] in ("tr", "az") else text).casefold()
+    return (text.translate(_TURKIC) if is_turkic(locale) else text).casefold()
 
 
 define("CASEFOLD_IN(text, text) -> text", engine="{udf}", evaluate=_folded)

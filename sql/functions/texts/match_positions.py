@@ -1,6 +1,6 @@
 """Functions of regular expressions that begin at a position and choose among the matches: regexp_count, regexp_instr and others."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
@@ -9,7 +9,7 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import check_length
 from dsdb.sql.functions.texts.patterns.matchers import compile_pattern
 from dsdb.sql.functions.texts.patterns.options import Options, read_options, single_options
-from dsdb.sql.functions.texts.regex import replacement_of, template_of
+from dsdb.sql.functions.texts.regex import has_groups, replacement_of, template_of
 
 _NO_MATCH = (-1, -1)
 
@@ -19,11 +19,9 @@ def _check(name: str, value: int, is_valid: bool) -> None:
         raise InvalidParameterError(f'invalid value for parameter "{name}": {value}')
 
 
-def _matches(text: str, pattern: str, start: int, options: Options, groups: Iterable[int] = ()) -> Iterator[Any]:
-    """Yield the matches that begin at a position, counted from 1, or after it.  groups: those that the caller uses."""
-    compiled = compile_pattern(pattern, options, needs_extent=True)
-    compiled.check_groups(groups)
-    return compiled.matches(text, start - 1)
+def _matches(text: str, pattern: str, start: int, options: Options, needs_groups: bool = False) -> Iterator[Any]:
+    """Yield the matches that begin at a position, counted from 1, or after it."""
+    return compile_pattern(pattern, options, needs_extent=True, needs_groups=needs_groups).matches(text, start - 1)
 
 
 def _span(function: str, text: str, pattern: str, start: int, number: int, letters: str, group: int) -> tuple[int, int]:
@@ -32,7 +30,7 @@ def _span(function: str, text: str, pattern: str, start: int, number: int, lette
     _check("n", number, number > 0)
     _check("subexpr", group, group >= 0)
     options = single_options(letters, function)
-    match = next(islice(_matches(text, pattern, start, options, [group]), number - 1, None), None)
+    match = next(islice(_matches(text, pattern, start, options, group > 0), number - 1, None), None)
     # A pattern without groups counts as its own first group.
     if match is None or group > max(match.re.groups, 1):
         return _NO_MATCH
@@ -60,11 +58,11 @@ def _replace(text: str, pattern: str, replacement: str, start: int, number: int 
     _check("start", start, start > 0)
     _check("n", number, number >= 0)
     options, template = read_options(letters), template_of(replacement)
-    found = _matches(text, pattern, start, options, [part for part in template if isinstance(part, int)])
+    found = _matches(text, pattern, start, options, has_groups(template))
     pieces, length, end = [], 0, 0
     for match in islice(found, number - 1, number) if number else found:
-        pieces.append(text[end : match.start()] + replacement_of(match, template))
-        length, end = length + len(pieces[-1]), match.end()
+        pieces.append(text[end : match.span()[0]] + replacement_of(match, template))
+        length, end = length + len(pieces[-1]), match.span()[1]
         check_length(length)
     return "".join([*pieces, text[end:]])
 

@@ -37,9 +37,8 @@ def regexp_replace(text: str, pattern: str, replacement: str, letters: str = "")
 @lru_cache(maxsize=256)
 def _replacer(pattern: str, replacement: str, letters: str) -> Callable[[str], str]:
     options = read_options(letters)
-    compiled = compile_pattern(pattern, options, needs_extent=True)
     template = template_of(replacement)
-    compiled.check_groups([part for part in template if isinstance(part, int)])
+    compiled = compile_pattern(pattern, options, needs_extent=True, needs_groups=has_groups(template))
 
     def replace(text: str) -> str:
         pieces, length, end = [], 0, 0
@@ -63,6 +62,11 @@ def template_of(replacement: str) -> tuple[str | int, ...]:
     return tuple(part if index % 2 == 0 or part == "\\" else 0 if part == "&" else int(part) for index, part in enumerate(parts) if part)
 
 
+def has_groups(template: tuple[str | int, ...]) -> bool:
+    """Tell whether a replacement has the text of a group."""
+    return any(isinstance(part, int) and part > 0 for part in template)
+
+
 def replacement_of(match: Any, template: tuple[str | int, ...]) -> str:
     """Return the text that replaces a match.  Raises ProgramLimitError."""
     parts = [part if isinstance(part, str) else _group(match, part) for part in template]
@@ -77,8 +81,7 @@ def _group(match: Any, number: int) -> str:
 def regexp_match(text: str, pattern: str, letters: str = "") -> tuple[str | None, ...] | None:
     """Return the groups of the first match, or the whole match if the pattern has no groups."""
     options = single_options(letters, "regexp_match")
-    compiled = compile_pattern(pattern, options, needs_extent=True)
-    compiled.check_groups(range(1, compiled.groups + 1))
+    compiled = compile_pattern(pattern, options, needs_extent=True, needs_groups=True)
     match = compiled.search(text)
     return None if match is None else tuple(match.groups()) if compiled.groups else (match[0],)
 
@@ -89,8 +92,7 @@ def all_matches(text: str, pattern: str, letters: str = "") -> list[tuple[str | 
     if not options.is_global:
         found = regexp_match(text, pattern, letters)
         return [] if found is None else [found]
-    compiled = compile_pattern(pattern, options, needs_extent=True)
-    compiled.check_groups(range(1, compiled.groups + 1))
+    compiled = compile_pattern(pattern, options, needs_extent=True, needs_groups=True)
     return [tuple(match.groups()) if compiled.groups else (match[0],) for match in compiled.matches(text)]
 
 
@@ -107,9 +109,7 @@ def regexp_split(text: str, pattern: str, letters: str = "") -> tuple[str, ...]:
 
 def regexp_substring(text: str, pattern: str) -> str | None:
     """Return the first match, or the text of its first group if the pattern has groups."""
-    compiled = compile_pattern(pattern, Options(), needs_extent=True)
-    compiled.check_groups([1])
-    match = compiled.search(text)
+    match = compile_pattern(pattern, Options(), needs_extent=True, needs_groups=True).search(text)
     if match is None:
         return None
     found: str | None = match[1] if match.re.groups else match[0]

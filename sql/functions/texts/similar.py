@@ -10,6 +10,7 @@ from dsdb.sql.errors import InvalidEscapeError, SqlError
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.patterns.matchers import Matcher, compile_pattern
 from dsdb.sql.functions.texts.patterns.options import Options
+from dsdb.sql.text.pattern_letters import without_letters
 
 _PATTERNS_CACHED_MAX = 256
 _BRACKETS = re.compile(r"\[\^?+(?:\[[:.=][^]]*\]|(?!\[[:.=]).|(?!))++", re.DOTALL)
@@ -56,10 +57,11 @@ def similar_pattern(pattern: str, escape: str = "\\") -> str:
 @lru_cache(_PATTERNS_CACHED_MAX)
 def _matchers(pattern: str, escape: str) -> list[Matcher]:
     """Return the compiled expressions of the whole pattern, its first part, the rest after that, its second part and its third."""
-    parts = _parts(pattern, escape)
+    pattern, letters = without_letters(pattern)
+    parts, options = _parts(pattern, escape), Options(letters=letters)
     first, second, third = ["", *parts, ""] if len(parts) == 1 else [*parts, ""][:3]
     rest = f"(?:{second})(?:{third})"
-    return [compile_pattern(f"^(?:{each})$", Options(), needs_extent=False) for each in (f"(?:{first}){rest}", first, rest, second, third)]
+    return [compile_pattern(f"^(?:{each})$", options, needs_extent=False) for each in (f"(?:{first}){rest}", first, rest, second, third)]
 
 
 def _substring(text: str, pattern: str, escape: str) -> str | None:

@@ -28,23 +28,9 @@ from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace,
 from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.types.builtin.bytea import escaped
 from dsdb.sql.types.builtin.strings import lower as lower
+from dsdb.sql.types.builtin.strings import upper
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT, SqlType
 from dsdb.sql.types.text_format import parse_text
-
-
-def upper(text: str) -> str:
-    """Convert to upper case character by character, as Postgres does: ß has no capital of one character, so it stays."""
-    changed = text.upper()
-    # If the length is the same, no letter has a capital of several characters.
-    return changed if len(changed) == len(text) else "".join(map(_capital, text))
-
-
-def _capital(char: str) -> str:
-    changed = char.upper()
-    if len(changed) > 1:
-        # ᾳ has an upper case form of two characters, but a title case form of one.
-        changed = char.title()
-    return changed if len(changed) == 1 else char
 
 
 def _initcap(text: str) -> str:
@@ -335,7 +321,7 @@ def _engine_pattern(udf: str, options: Options) -> Callable[[Sequence[str], Sequ
     def printed(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
         text, pattern = arguments
         known = _literal(pattern)
-        if known is None or (translated := translate(known, options)).backtracks:
+        if known is None or not (translated := translate(known, options)).is_for_re2:
             return f"{udf}({text}, {pattern})"
         return f"regexp_matches({text}, {_quoted(translated.text)})"
 

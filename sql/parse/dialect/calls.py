@@ -229,10 +229,13 @@ class CallGrammar(TypeGrammar):
         if not self.take("USING"):
             return self._ordered(value, self.take_one("ASC", "DESC"))
         position, symbol = self.position(), self.operator_symbol()
-        if symbol not in ("<", ">"):
-            hint = 'Ordering operators must be "<" or ">".'
+        if symbol not in ("<", ">", "~<~", "~>~"):
+            hint = 'Ordering operators must be "<", ">", "~<~" or "~>~".'
             raise WrongObjectTypeError(f"operator {symbol} is not a valid ordering operator", hint=hint, position=position)
-        return self._ordered(value, "DESC" if symbol == ">" else "ASC")
+        key = self._ordered(value, "DESC" if ">" in symbol else "ASC")
+        if "~" in symbol:
+            key.set("using", symbol)
+        return key
 
     def _ordered(self, value: exp.Expr, direction: str) -> exp.Ordered:
         is_descending = direction == "DESC"

@@ -24,6 +24,7 @@ from dsdb.sql.bind.scalars.database_order import before_ordering
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column, searched_limits
+from dsdb.sql.text.pattern_letters import without_letters
 from dsdb.sql.types.key_forms import compare_alike, keeps_order
 from dsdb.sql.types.sql_type import BOOL, TEXT
 from dsdb.storage.datum import Datum, Kind
@@ -214,6 +215,7 @@ _ANCHORED = re.compile(r"\^((?:[\w @:/,=-](?![*?{]))*)")
 
 
 def _regex_prefix(pattern: str) -> str:
+    pattern, _ = without_letters(pattern)
     found = None if "|" in pattern or "(?#" in pattern else _ANCHORED.match(pattern)
     return "" if found is None else found[1]
 

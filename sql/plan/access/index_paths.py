@@ -134,7 +134,7 @@ def bound_index(
     assumptions: Assumptions | None = None,
 ) -> BoundIndex | None:
     """Bind the expressions of an index.  Return None if it may lack rows that satisfy some conditions."""
-    if index.state is not IndexState.PUBLIC or is_outdated(index, names) or has_other_version(index):
+    if index.state is not IndexState.PUBLIC or is_outdated(table, index, names) or has_other_version(index):
         return None
     if index.predicate is None and not index.expressions:
         return BoundIndex()

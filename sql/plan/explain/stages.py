@@ -103,7 +103,7 @@ def unusable_indexes(
     def reason(index: IndexDescriptor) -> str | None:
         if has_other_version(index):
             return "it was built with another version of ICU; REINDEX corrects it"
-        if is_outdated(index, None):
+        if is_outdated(table, index, None):
             return "an older version filled it with other results of a function; REINDEX corrects it"
         if index.predicate is None or index.method or index.index_id in whole or index.columns[0].column_id not in wanted:
             return None

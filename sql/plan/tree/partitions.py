@@ -13,7 +13,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, column_of, mark
+from dsdb.sql.bind.bound import column, column_of, mark, type_of
 from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, with_columns
@@ -33,6 +33,7 @@ from dsdb.sql.plan.tree.scope import ALL_ROWS, NoOrderError, Planning, Request, 
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.partitions.tree import PartitionTree
+from dsdb.sql.types.key_forms import compare_alike
 from dsdb.sql.types.sql_type import BOOL
 from dsdb.storage.datum import Datum
 
@@ -96,7 +97,8 @@ def _direction(source: BaseSource, order: Sequence[exp.Expr]) -> bool | None:
     if not order or tree is None or len(source.operands) > 1 or not tree.memo(_has_only_ranges):
         return None
     value, is_descending, _ = sort_keys(order)[0]
-    return is_descending if column_of(value) is not None and column_of(value) == column_of(source.operands[0]) else None
+    is_key = column_of(value) is not None and column_of(value) == column_of(source.operands[0])
+    return is_descending if is_key and compare_alike(type_of(value), tree.operands[0].type) else None
 
 
 def _has_only_ranges(tree: PartitionTree) -> bool:

@@ -10,8 +10,11 @@ Not here: the trigrams of a text (`dsdb.sql.types.search.trigrams`).
 import math
 import re
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
 from dsdb.sql.table.inverted.operator_class import EVERYTHING, INVERTED_CLASSES, InvertedClass, Need, Search, all_of, any_of, at_least
+from dsdb.sql.text.pattern_letters import without_letters
+from dsdb.sql.types.collation import is_turkic
 from dsdb.sql.types.search.trigrams import blanked, trigrams_of, trigrams_of_padded
 from dsdb.sql.types.sql_type import SqlType
 
@@ -24,7 +27,7 @@ _TOKEN = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 """Matches the parts of a regular expression that are understood here."""
-_MANY_CASES = frozenset("σςΣµμΜ")
+_MANY_CASES = frozenset("σςΣµμΜıſϐϑϕϖϰϱϵẛιͅᲀᲁᲂᲃᲄᲅᲆᲇᲈ")
 """Letters that a regular expression without regard to case takes for others than `lower` does."""
 
 
@@ -52,8 +55,17 @@ def _like(pattern: str, escape: str = "\\") -> Need:
     return _of_texts(texts)
 
 
+def _like_in(pattern: str, locale: str) -> Need:
+    """Return the need of ILIKE in a locale.  A letter whose lower case depends on the locale, or on its neighbours, counts as any text."""
+    unsure = "σςΣİ\u0307" + "Iiı" * is_turkic(locale)
+    if locale.startswith("lt") or ("\\" in pattern and not set(unsure).isdisjoint(pattern)):
+        return EVERYTHING
+    return _like(pattern.translate(dict.fromkeys(map(ord, unsure), "%")))
+
+
 def _matches(pattern: str) -> Need:
     """Return the need of a regular expression: the trigrams of its literal parts."""
+    pattern, _ = without_letters(pattern)
     tokens = list(_TOKEN.finditer(pattern))
     is_understood = sum(len(token[0]) for token in tokens) == len(pattern) and not pattern.startswith("***")
     if not is_understood or pattern.count("(") > _GROUPS_MAX:
@@ -102,6 +114,8 @@ def _trigram_class(type_: SqlType) -> InvertedClass:
     patterns: dict[str, Search] = {"~~": _like, "~~*": _like, "~": _matches, "~*": _matches}
     searches = {(name, 0): search for name, search in patterns.items()}
     searches |= {(f"{name}ANY", 0): _of_any(search) for name, search in patterns.items()}
+    searches["ILIKE_IN", 0] = _like_in
+    searches["ILIKE_IN_ANY", 0] = lambda patterns, locale: _of_any(partial(_like_in, locale=locale))(patterns)
     if type_.collation is None or type_.collation.is_deterministic:
         searches |= dict.fromkeys([("=", 0), ("=", 1)], lambda text: all_of(trigrams_of(text)))
         searches["=ANY", 0] = _of_any(searches["=", 0])

@@ -57,6 +57,27 @@ def change_partitions(draw: Draw) -> str:
     )
 
 
+@kind(2)
+def attach_other_layout(draw: Draw) -> Iterator[str]:
+    """Attach a table whose columns have other numbers than those of its parent."""
+    parent, name = draw.relation("p"), draw.new_name([f"part{number}" for number in range(12)])
+    yield f"CREATE TABLE {name} (gone int, LIKE {draw.name(parent)} INCLUDING CONSTRAINTS)"
+    yield f"ALTER TABLE {name} DROP gone"
+    yield f"ALTER TABLE {draw.name(parent)} ATTACH PARTITION {name} {_bound(draw)}"
+
+
+@kind(2)
+def refer_to_partitioned(draw: Draw) -> Iterator[str]:
+    parent, child = draw.name(draw.relation("p")), draw.new_name()
+    yield f"CREATE TABLE {child} (id int PRIMARY KEY REFERENCES {parent}{draw.maybe(' ON DELETE CASCADE', 0.3)})"
+    yield f"INSERT INTO {child} SELECT id FROM {parent} WHERE id % 2 = 0"
+
+
+@kind()
+def index_only_parent(draw: Draw) -> str:
+    return f"CREATE {draw.maybe('UNIQUE ', 0.7)}INDEX ON ONLY {draw.name(draw.relation('p'))} (id)"
+
+
 @kind(6)
 def use_partitioned(draw: Draw) -> Steps:
     parents = _ParentDraw(draw.random, draw.life, next(name for name, each in draw.life.sessions.items() if each is draw.session))

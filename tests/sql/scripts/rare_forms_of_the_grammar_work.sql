@@ -18,7 +18,7 @@ SELECT 3
 SELECT id FROM t ORDER BY id USING =;
 ---
 42809 operator = is not a valid ordering operator
-hint: Ordering operators must be "<" or ">".
+hint: Ordering operators must be "<", ">", "~<~" or "~>~".
 
 SELECT id, count(*) OVER (ORDER BY if RANGE '7 days'::interval PRECEDING) FROM t ORDER BY id;
 ---

@@ -27,7 +27,12 @@ def partition_key_text(table: TableDescriptor, display: Display) -> str:
     """Return what follows PARTITION BY."""
     assert table.partition_key is not None, table.name
     parts = [quoted_name(each.text) if each.is_column else display.key(each.text, table) for each in operands_of(table)]
-    return f"{table.partition_key.strategy.name} ({', '.join(parts)})"
+    return f"{table.partition_key.strategy.name} ({', '.join(map(str.__add__, parts, _collate_clauses(table)))})"
+
+
+def _collate_clauses(table: TableDescriptor) -> list[str]:
+    assert table.partition_key is not None, table.name
+    return [name and f" COLLATE {quoted_name(name)}" for name in table.partition_key.collations or [""] * len(table.partition_key.columns)]
 
 
 def bound_text(partition: TableDescriptor, parent: TableDescriptor) -> str:
@@ -77,10 +82,12 @@ class _Conditions:
     def __init__(self, parent: TableDescriptor, display: Display, type_name: TypeNamer) -> None:
         self._parent, self._types = parent, parent.partition_types()
         self._keys = [quoted_name(each.text) if each.is_column else display.expression(each.text, parent) for each in operands_of(parent)]
-        self._casts = [f"::{type_name(each)}" for each in self._types]
+        clauses = _collate_clauses(parent)
+        self._casts = [f"::{type_name(each)}{clause}" for each, clause in zip(self._types, clauses)]
+        self._operands = [f"({key})::text" if clause else key for key, clause in zip(self._keys, clauses)]
 
     def _compared(self, at: int, operator: str, value: bytes | int | None) -> str:
-        return f"({self._keys[at]} {operator} {_value(value, self._types[at], self._casts[at])})"
+        return f"({self._operands[at]} {operator} {_value(value, self._types[at], self._casts[at])})"
 
     def of(self, bound: PartitionBound) -> list[str]:
         if bound.modulus:
@@ -104,7 +111,7 @@ class _Conditions:
     def _of_list(self, values: Sequence[bytes | None]) -> list[str]:
         present = [each for each in values if each is not None]
         items = ", ".join([_value(each, self._types[0], self._casts[0]) for each in present])
-        tests = [f"({self._keys[0]} = {items if len(present) == 1 else f'ANY (ARRAY[{items}])'})"] if present else []
+        tests = [f"({self._operands[0]} = {items if len(present) == 1 else f'ANY (ARRAY[{items}])'})"] if present else []
         return [_joined("OR", [f"({self._keys[0]} IS NULL)", *tests])] if None in values else [*self._not_null(), *tests]
 
     def _of_range(self, bound: PartitionBound) -> list[str]:

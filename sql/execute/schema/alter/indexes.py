@@ -195,8 +195,8 @@ class ReindexPlan:
             raise other_version_error(table.primary, is_primary=True)
         self._replaced = {index.index_id: table.next_index_id + at for at, index in enumerate(chosen)}
         new = [
-            _replace(newly_filled(index), index_id=self._replaced[index.index_id], name=f"{index.name}{_NEW_SUFFIX}", is_constraint=False)
-            for index in chosen
+            _replace(index, index_id=self._replaced[index.index_id], name=f"{index.name}{_NEW_SUFFIX}", is_constraint=False)
+            for index in [newly_filled(table, each, editor.catalog) for each in chosen]
         ]
         return TableChange(table, _replace(table, indexes=(*table.indexes, *new), next_index_id=table.next_index_id + len(new)))
 
@@ -204,7 +204,7 @@ class ReindexPlan:
         table, _ = self._chosen(editor.catalog)
         old = {new_id: index for old_id, new_id in self._replaced.items() if (index := table.index(old_id)) is not None}
         left = [
-            _replace(newly_filled(old[index.index_id]), index_id=index.index_id) if index.index_id in old else index
+            _replace(newly_filled(table, old[index.index_id], editor.catalog), index_id=index.index_id) if index.index_id in old else index
             for index in table.indexes
             if index.index_id not in self._replaced
         ]

@@ -1,1 +1,7 @@
-"""Regular expressions: `options` and `classes` are parts of their syntax, `translation` reads it, and `matchers` runs the result."""
+"""Regular expressions, with PostgreSQL's meaning.
+
+    text ─ `syntax` ─▶ `nodes` ─┬─ `translation` ─▶ RE2 or `regex` finds the match ──────────┬─▶ `matchers`
+                                └─ `automata` find it for large patterns, and its `groups` ──┘
+
+`options` and `classes` are parts of the syntax.
+"""

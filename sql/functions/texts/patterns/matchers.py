@@ -1,15 +1,17 @@
-"""Finds the matches of translated patterns, as PostgreSQL chooses them.
+"""Finds the matches of patterns, as PostgreSQL chooses them.
 
-RE2 needs no limits.  Backtracking can take exponential time, and nothing interrupts a call of its library.  So a search gets little time
-at first, and starts again with twice as much.  Between two attempts its statement can be cancelled.
+    RE2, `regex` or our `automata` find a match ─▶ the shortest one at its start, if the pattern prefers that ─▶ its `groups`
+
+A pattern for which the library's answer is right skips the later steps.  RE2 needs no limits.  Backtracking can take exponential time, and
+nothing interrupts a call of its library.  So a search gets little time at first, and starts again with twice as much.  Between two attempts
+its statement can be cancelled.
 
 Invariants:
-- A pattern that backtracks has limits on its size, its time and its memory.  Beyond them it raises an error, and never misses a match.
+- All work outside RE2 has limits on its size, its time and its memory.  Beyond them it raises an error, and never misses a match.
 """
 
 import time
-from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from functools import lru_cache
 from typing import Any
@@ -18,9 +20,12 @@ import re2
 import regex
 import trio
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidRegularExpressionError, ProgramLimitError
+from dsdb.sql.functions.texts.patterns.automata import Automata, Scanner, too_costly
+from dsdb.sql.functions.texts.patterns.groups import Divider, Spans, Split, are_as_in_perl
+from dsdb.sql.functions.texts.patterns.nodes import ANY_TEXT, REFERS, SHORTER, Node, series
 from dsdb.sql.functions.texts.patterns.options import Options
-from dsdb.sql.functions.texts.patterns.translation import Pattern, invalid_pattern, translate
+from dsdb.sql.functions.texts.patterns.syntax import invalid_pattern, too_complex
+from dsdb.sql.functions.texts.patterns.translation import Pattern, backtracking_choices, backtracking_size, translate
 from dsdb.sql.resources.memory_budget import Holding
 
 FIRST_ATTEMPT_S = 0.02
@@ -28,18 +33,18 @@ WASTED_S_MAX = 2.0
 """Processor time of failed attempts, after which a call fails."""
 WASTED_ON_LOOP_S_MAX = 0.1
 """The same on the event loop, where all sessions of the node wait for it."""
-ATOMS_MAX = 20_000
-"""Largest `Pattern.size` for backtracking.  The library makes a node for each."""
+ATOMS_MAX = 40_000
+"""Largest `backtracking_size`."""
 CHOICE_BYTES = 200
-"""Memory for each of `Pattern.choices`."""
+"""Memory for each of `backtracking_choices`."""
 
 
 class Matcher:
-    """A compiled pattern.  groups: their number."""
+    """A pattern for RE2.  groups: their number."""
 
     def __init__(self, pattern: Pattern, compiled: Any) -> None:
-        self._pattern, self._compiled = pattern, compiled
-        self.groups: int = compiled.groups
+        self._compiled = compiled
+        self.groups = pattern.parsed.groups
 
     def search(self, text: str) -> Any:
         """Return the first match, or None."""
@@ -53,20 +58,16 @@ class Matcher:
                 last = match.span()
                 yield match
 
-    def check_groups(self, numbers: Iterable[int]) -> None:
-        """Refuse to give the text of groups that PostgreSQL may choose otherwise.  Raises FeatureNotSupportedError."""
-        if not self._pattern.uncertain.isdisjoint(numbers):
-            raise FeatureNotSupportedError(
-                "the text of a group is not supported if a quantifier repeats the group, or if a group is both greedy and non-greedy",
-                hint="Write (?:...) for groups whose text you do not need.",
-            )
 
+class _Backtracking(Matcher):
+    """A pattern for `regex`."""
 
-class _Stepwise(Matcher):
-    """Searches for one match after another."""
+    def __init__(self, pattern: Pattern, compiled: Any) -> None:
+        super().__init__(pattern, compiled)
+        self._choices = backtracking_choices(pattern.parsed.tree)
 
     def search(self, text: str) -> Any:
-        return next(self.matches(text), None)
+        return self._first(text, 0)
 
     def matches(self, text: str, start: int = 0) -> Iterator[Any]:
         while start <= len(text) and (match := self._first(text, start)) is not None:
@@ -74,24 +75,8 @@ class _Stepwise(Matcher):
             start = match.end() + (match.start() == match.end())
 
     def _first(self, text: str, start: int) -> Any:
-        raise NotImplementedError
-
-
-class _Shortest(_Stepwise):
-    """Gives the shortest match of a pattern that also has greedy parts."""
-
-    def _first(self, text: str, start: int) -> Any:
-        if (match := self._compiled.search(text, start)) is None:
-            return None
-        begin, end = match.span()
-        length = bisect_left(range(begin, end), True, key=lambda at: self._compiled.match(text, begin, at) is not None)
-        return self._compiled.match(text, begin, begin + length)
-
-
-class _Backtracking(_Stepwise):
-    def _first(self, text: str, start: int) -> Any:
         with closing(Holding()) as holding:
-            holding.cover_or_fail(CHOICE_BYTES * self._pattern.choices * (len(text) - start), "the regular expression needs")
+            holding.cover_or_fail(CHOICE_BYTES * self._choices * (len(text) - start), "the regular expression needs")
             timeout_s, wasted_s = FIRST_ATTEMPT_S, 0.0
             while True:
                 # The library's clock also counts the node's other threads.
@@ -101,51 +86,115 @@ class _Backtracking(_Stepwise):
                 except TimeoutError:
                     timeout_s, wasted_s = 2 * timeout_s, wasted_s + time.thread_time() - began_s
                 except MemoryError:
-                    raise _too_costly("memory") from None
+                    raise too_costly("memory") from None
                 if wasted_s > (WASTED_ON_LOOP_S_MAX if trio.lowlevel.in_trio_run() else WASTED_S_MAX):
-                    raise _too_costly("time")
+                    raise too_costly("time")
 
 
-def _too_costly(resource: str) -> ProgramLimitError:
-    return ProgramLimitError(
-        f"the regular expression needs too much {resource} for this text",
-        hint="Avoid a quantifier around another one. Patterns without look-around, back-references and edges of words have no limit.",
-    )
+class _Match:
+    """A match, with the methods that those of the libraries have."""
+
+    def __init__(self, matcher: Matcher, text: str, spans: Spans) -> None:
+        self.re, self._text, self._spans = matcher, text, spans
+
+    def span(self, number: int = 0) -> tuple[int, int]:
+        return self._spans.get(number, (-1, -1))
+
+    def __getitem__(self, number: int) -> str | None:
+        return self._text[slice(*self._spans[number])] if number in self._spans else None
+
+    def groups(self) -> tuple[str | None, ...]:
+        return tuple([self[number] for number in range(1, self.re.groups + 1)])
+
+
+class _Scanning(Matcher):
+    """Corrects the matches of a library, or finds them without one."""
+
+    def __init__(self, pattern: Pattern, library: Matcher | None, *, needs_extent: bool, needs_groups: bool) -> None:
+        super().__init__(pattern, None)
+        self._library, self._needs_extent = library, needs_extent
+        self._tree, self._letters = pattern.parsed.tree, pattern.parsed.letters
+        self._needs_groups = needs_groups or bool(self._tree.traits & REFERS)
+        self._automata, self._splits = Automata(), dict[Node, Split]()
+        self._anywhere, self._with_rest = series(ANY_TEXT, self._tree), series(self._tree, ANY_TEXT)
+
+    def search(self, text: str) -> Any:
+        return next(self.matches(text), None)
+
+    def matches(self, text: str, start: int = 0) -> Iterator[Any]:
+        scanner = Scanner(self._automata, text)
+        try:
+            if self._library is None:
+                yield from self._own_matches(scanner, start)
+                return
+            divider = Divider(scanner, self._splits, self._letters)
+            following = self._library.matches(text, start)
+            while (found := next(following, None)) is not None:
+                begin, end = found.span()
+                ends = scanner.ends(self._tree, begin, end, only_first=not self._tree.traits & REFERS) if self._is_shortest else [end]
+                # The library's match stands if its Unicode or its back-references differ from ours.
+                match = self._divided(divider, text, begin, ends) or found
+                yield match
+                if match.span()[1] != end:
+                    following = self._library.matches(text, max(match.span()[1], begin + 1))
+        except RecursionError:
+            raise too_complex() from None
+
+    @property
+    def _is_shortest(self) -> bool:
+        return bool(self._tree.traits & SHORTER)
+
+    def _own_matches(self, scanner: Scanner, start: int) -> Iterator[_Match | None]:
+        text, divider = scanner.text, Divider(scanner, self._splits, self._letters)
+        if start > len(text) or not scanner.ends(self._anywhere, start, len(text), only_first=True):
+            return
+        if not self._needs_extent:
+            yield _Match(self, text, {})
+            return
+        for begin in reversed(scanner.ends(self._with_rest, len(text), start, is_backward=True)):
+            if begin >= start:
+                start = scanner.ends(self._tree, begin, len(text), only_first=self._is_shortest)[-1]
+                yield self._divided(divider, text, begin, [start])
+
+    def _divided(self, divider: Divider, text: str, begin: int, ends: list[int]) -> _Match | None:
+        """Return the match with the first of some ends at which its back-references hold."""
+        for end in ends:
+            if (spans := divider.spans(self._tree, begin, end, {}) if self._needs_groups else {}) is not None:
+                return _Match(self, text, {**spans, 0: (begin, end)})
+        return None
 
 
 @lru_cache(maxsize=256)
-def compile_pattern(pattern: str, options: Options, *, needs_extent: bool) -> Matcher:
-    """Compile a pattern.  needs_extent: whether the caller uses the start and end of the match.
+def compile_pattern(pattern: str, options: Options, *, needs_extent: bool, needs_groups: bool = False) -> Matcher:
+    """Compile a pattern.  needs_extent, needs_groups: whether the caller uses the start and end of the match, and those of its groups.
 
     Raises: InvalidRegularExpressionError, FeatureNotSupportedError.
     """
     translated = translate(pattern, options)
-    is_longest, is_shortest = needs_extent and translated.is_greedy, needs_extent and translated.is_mixed and not translated.is_greedy
-    if translated.backtracks:
-        if is_shortest:
-            raise FeatureNotSupportedError(
-                "a greedy quantifier after a non-greedy one is not supported with look-around, back-references or edges of words"
-            )
-        return _Backtracking(translated, _compile_backtracking(translated, is_longest=is_longest))
-    settings = re2.Options()
-    settings.log_errors, settings.longest_match = False, is_longest
-    try:
-        return (_Shortest if is_shortest else Matcher)(translated, re2.compile(translated.text, settings))
-    except re2.error as error:
-        raise invalid_pattern(error.args[0].decode() if isinstance(error.args[0], bytes) else str(error)) from None
+    is_shortest = needs_extent and bool(translated.parsed.tree.traits & SHORTER)
+    needs_groups = needs_groups and translated.parsed.groups > 0
+    library = None if translated.is_large else _of_library(translated, is_longest=needs_extent and not is_shortest)
+    if library is not None and (translated.is_chain or not (is_shortest or needs_groups) or are_as_in_perl(translated.parsed.tree)):
+        return library
+    return _Scanning(translated, library, needs_extent=needs_extent, needs_groups=needs_groups)
 
 
-def _compile_backtracking(pattern: Pattern, *, is_longest: bool) -> Any:
-    if pattern.size > ATOMS_MAX:
-        raise _too_complex()
+def _of_library(pattern: Pattern, *, is_longest: bool) -> Matcher | None:
+    """Compile a pattern with its library; None if RE2 cannot."""
+    if not pattern.backtracks:
+        settings = re2.Options()
+        settings.log_errors, settings.longest_match = False, is_longest
+        try:
+            return Matcher(pattern, re2.compile(pattern.text, settings))
+        except re2.error:
+            return None
     try:
+        if backtracking_size(pattern.parsed.tree) > ATOMS_MAX:
+            raise too_complex()
         # Without `f`, a letter matches only single letters of another case.
-        return regex.compile(f"(?-f:{pattern.text})", regex.VERSION1 | (regex.POSIX if is_longest else 0), cache_pattern=False)
+        flags = regex.VERSION1 | (regex.POSIX if is_longest else 0)
+        return _Backtracking(pattern, regex.compile(f"(?-f:{pattern.text})", flags, cache_pattern=False))
     except RecursionError:
-        raise _too_complex() from None
+        raise too_complex() from None
     except regex.error as error:
         raise invalid_pattern(error.msg) from None
-
-
-def _too_complex() -> InvalidRegularExpressionError:
-    return invalid_pattern("regular expression is too complex")

@@ -19,6 +19,8 @@ class Options(NamedTuple):
     """Blanks and comments after `#` are no part of the pattern."""
     syntax: str = ""
     """The letter of another syntax than the advanced one: `q` for a literal text, `b` and `e` for POSIX's basic and extended ones."""
+    letters: str = ""
+    """What the collation takes for letters, digits and blanks: see `dsdb.sql.text.pattern_letters`."""
 
 
 FLAGS: dict[str, dict[str, Any]] = {
@@ -71,5 +73,5 @@ def in_advanced_syntax(pattern: str, *, is_basic: bool) -> str:
         elif token[0] == "[":
             parts.append(token.replace("\\", "\\\\"))
         else:
-            parts.append(token[1] if token[0] == "\\" and token[1:].isalnum() else token)
+            parts.append(token[1] if token[0] == "\\" and token[1:].isascii() and token[1:].isalnum() else token)
     return "".join(parts[1:])

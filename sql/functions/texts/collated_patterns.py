@@ -1,0 +1,72 @@
+"""Patterns where a collation decides: ILIKE in a locale, the letters of regular expressions, and the operators of `text_pattern_ops`.
+
+Users cannot call the functions with capital names.  The binder chooses them (`dsdb.sql.bind.scalars.collated_patterns`).
+"""
+
+import operator
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.texts.patterns.classes import folded
+from dsdb.sql.functions.texts.strings import like
+from dsdb.sql.text.names import quoted_text
+from dsdb.sql.text.pattern_letters import ASCII, with_letters
+from dsdb.sql.types.builtin.strings import lower
+from dsdb.sql.types.collation import CODE_POINTS, in_case, is_turkic
+from dsdb.sql.types.engine_operands import literal_of, once
+from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
+from dsdb.storage.arrays import Array
+
+_like = like(ignore_case=False)
+
+
+def _lower_in(text: str, locale: str) -> str:
+    is_plain = locale == CODE_POINTS or (text.isascii() and not is_turkic(locale))
+    return folded(text, ASCII) if is_plain else in_case("toLower", text, locale)
+
+
+def ilike_in(text: str, pattern: str, locale: str) -> bool:
+    """Match the lower case of a text with that of a pattern, by the rules of a locale of ICU, or of ASCII for CODE_POINTS."""
+    return _like(_lower_in(text, locale), _lower_in(pattern, locale))
+
+
+def _engine_ilike(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+    """Print ILIKE in a locale.  The engine's own is right for texts of ASCII, unless the locale is Turkic."""
+    locale = literal_of(arguments[2])
+    if locale is None or is_turkic(locale):
+        return f"{_ILIKE_UDF}({', '.join(arguments)})"
+
+    def printed(text: str, pattern: str) -> str:
+        is_ascii = f"strlen({text}) = length({text}) AND strlen({pattern}) = length({pattern})"
+        return f"(CASE WHEN {is_ascii} THEN {text} ILIKE {pattern} ESCAPE '\\' ELSE {_ILIKE_UDF}({text}, {pattern}, {arguments[2]}) END)"
+
+    return once(printed, *arguments[:2])
+
+
+def _engine_with_letters(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+    """Print a constant pattern as a literal, which lets the engine match it by itself."""
+    pattern, letters = map(literal_of, arguments)
+    return f"{_LETTERS_UDF}({', '.join(arguments)})" if pattern is None or letters is None else quoted_text(with_letters(pattern, letters))
+
+
+def _all_with_letters(patterns: Array, letters: str) -> tuple[str | None, ...]:
+    return tuple([pattern and with_letters(pattern, letters) for pattern in patterns])
+
+
+_ILIKE_UDF = define_udf("ILIKE_IN(text,text,text)", [TEXT] * 3, BOOL, ilike_in)
+_LETTERS_UDF = define_udf("WITH_LETTERS(text,text)", [TEXT] * 2, TEXT, with_letters)
+define("ILIKE_IN(text, text, text) -> bool", engine=_engine_ilike, evaluate=ilike_in)
+define("WITH_LETTERS(text, text) -> text", engine=_engine_with_letters, evaluate=with_letters)
+define("ALL_WITH_LETTERS(text[], text) -> text[]", engine="{udf}", evaluate=_all_with_letters)
+
+
+def _compared(compare: Callable[[str, str], bool], key: Callable[[str], str], left: str, right: str) -> bool:
+    return compare(key(left), key(right))
+
+
+# Only ANY and ALL evaluate these.  Otherwise they are bound as comparisons (`dsdb.sql.bind.scalars.pattern_order`).
+for _symbol, _compare in (("~<~", operator.lt), ("~<=~", operator.le), ("~>~", operator.gt), ("~>=~", operator.ge)):
+    for _type, _key in (("text", str), ("bpchar", operator.methodcaller("rstrip", " ")), ("citext", lower)):
+        define(f"{_symbol}({_type}, {_type}) -> bool", engine="{udf}", evaluate=partial(_compared, _compare, _key), since=5)
