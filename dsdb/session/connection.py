@@ -158,15 +158,18 @@ class ClientConnection(abc.ABC, Generic[Message]):
     # Sending.
 
     async def _flush(self) -> None:
-        """Send the queued frames.  Between statements, only the end of the session cancels this."""
+        """Send the queued frames.  Between statements, only the end of the session cancels this.  Raises ClientGoneError."""
         if self._outbox:
             parts, size = self._outbox, self._outbox_bytes
             self._outbox, self._outbox_bytes = [], 0
             self._is_sending = True
-            if size > JOINED_BYTES_MAX:
-                await self._link.send_parts(parts)
-            elif (sent := self._link.send_nowait(data := b"".join(parts))) < len(data):
-                await self._link.stream.send_all(memoryview(data)[sent:])
+            try:
+                if size > JOINED_BYTES_MAX:
+                    await self._link.send_parts(parts)
+                elif (sent := self._link.send_nowait(data := b"".join(parts))) < len(data):
+                    await self._link.stream.send_all(memoryview(data)[sent:])
+            except (trio.BrokenResourceError, trio.ClosedResourceError):
+                raise ClientGoneError from None
             self._is_sending = False
             if self._answers.size:
                 self._answers.close()
@@ -176,16 +179,20 @@ class ClientConnection(abc.ABC, Generic[Message]):
         if self._outbox_bytes + size > FREE_BYTES:
             self._answers.cover_or_fail(self._outbox_bytes + size, "the rows that wait for the client need")
 
+    async def _wait_for_room(self) -> None:
+        """Wait until the connection takes more bytes.  Raises ClientGoneError."""
+        try:
+            await self._link.stream.wait_send_all_might_not_block()
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            raise ClientGoneError from None
+
     async def _flush_whole(self) -> None:
         """Send the queued frames while a statement runs.  A cancellation must not split a frame, and a stuck client must not block
         forever."""
         with trio.CancelScope(shield=True, deadline=trio.current_time() + self._limits.send_seconds) as scope:
             self.session.send_scope = scope
             self.session.limit_last_send()
-            try:
-                await self._flush()
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
-                raise ClientGoneError from None
+            await self._flush()
         if scope.cancelled_caught:
             raise ClientGoneError
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -204,7 +211,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         listener, is_read = self._listener, False
 
         async def send() -> None:
-            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+            with suppress(ClientGoneError):
                 while not is_read:
                     listener.wake = trio.Event()
                     for notification in listener.take(NOTIFICATION_BYTES):

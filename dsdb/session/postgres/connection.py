@@ -558,7 +558,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
         The client may read its rows as slowly as it likes.  This waits until the kernel takes more of them, and can be cancelled meanwhile.
         """
-        await self._link.stream.wait_send_all_might_not_block()
+        await self._wait_for_room()
         await self._flush_whole()
 
     async def begin_rows(self) -> None:
