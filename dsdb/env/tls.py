@@ -22,6 +22,7 @@ from dsdb.tls.channel import TlsChannel
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.errors import HandshakeError
 from dsdb.tls.identity import Identity
+from dsdb.tls.openssl_errors import CLOSED
 
 ENCRYPT_BYTES = 256 * 1024
 """Maximum bytes encrypted before the next send to the kernel.  That takes 0.2 ms of the event loop."""
@@ -36,9 +37,9 @@ class UntrustedError(trio.BrokenResourceError):
 
 
 class TlsStream(NodeStream, trio.abc.HalfCloseableStream):
-    """An encrypted connection after its handshake."""
+    """An encrypted connection after its handshake.  Its transport is encrypted too if it is a tunnel through another node."""
 
-    def __init__(self, transport: TcpStream, channel: TlsChannel, binding: bytes | None = None) -> None:
+    def __init__(self, transport: "TcpStream | TlsStream", channel: TlsChannel, binding: bytes | None = None) -> None:
         self._transport = transport
         self._binding = binding
         self._channel = channel
@@ -173,16 +174,21 @@ class TlsNetwork:
 
     def __init__(self, credentials: NodeCredentials) -> None:
         self.credentials = credentials
-        self._tcp = TcpNetwork()
+        self.tcp = TcpNetwork()
 
     async def listen(self, address: Address) -> TcpListener:
         """Listen at an address."""
-        return await self._tcp.listen(address)
+        return await self.tcp.listen(address)
 
     async def connect(self, address: Address) -> TlsStream:
-        """Connect to the node at an address.  Raises OSError, TooSlowError, UntrustedError."""
+        """Connect to the node at an address.  Raises OSError, TooSlowError, UntrustedError, BrokenResourceError."""
         with trio.fail_after(TCP_CONNECT_S):
-            transport = await self._tcp.connect(address)
+            transport = await self.tcp.connect(address)
+        return await self.secure(transport, address)
+
+    async def secure(self, transport: NodeStream, address: Address) -> TlsStream:
+        """Do the handshake on a connection that leads to the node at an address, or else close it.  Raises as `connect`."""
+        assert isinstance(transport, TcpStream | TlsStream), transport
         try:
             channel = TlsChannel(self.credentials.client(), is_server=False, host=address.host)
             await _shake_hands(transport, channel)
@@ -223,7 +229,7 @@ async def linger(stream: NodeStream) -> None:
             pass
 
 
-async def _shake_hands(transport: TcpStream, channel: TlsChannel) -> None:
+async def _shake_hands(transport: NodeStream, channel: TlsChannel) -> None:
     while True:
         try:
             is_done = channel.shake_hands()
@@ -237,7 +243,10 @@ async def _shake_hands(transport: TcpStream, channel: TlsChannel) -> None:
             await transport.send_all(data)
         if is_done:
             return
-        channel.feed(await transport.receive_some())
+        if not (received := await transport.receive_some()):
+            # A peer that distrusts sends an alert first.  This one has stopped, or is a proxy whose node does not run yet.
+            raise trio.BrokenResourceError(CLOSED)
+        channel.feed(received)
 
 
 __all__ = ["Network", "TlsNetwork", "TlsStream", "UntrustedError", "accept_tls", "linger"]

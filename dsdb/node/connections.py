@@ -42,7 +42,6 @@ from dsdb.sql.errors import InvalidAuthorizationError, SqlError
 from dsdb.sql.ports.cluster import Encryption
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.identity import Identity
-from dsdb.tls.openssl_errors import CLOSED
 
 log = logging.getLogger("dsdb.node")
 
@@ -112,8 +111,7 @@ class ConnectionDispatcher:
                 return
             await self._dispatch(stream, data)
         except UntrustedError as error:
-            if str(error) != CLOSED:  # otherwise it has given up, perhaps because this node hung
-                self._log_refusal(raw, str(error))
+            self._log_refusal(raw, str(error))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass  # the client left before it sent anything
         finally:

@@ -43,12 +43,7 @@ from dsdb.node.activity import Activity
 from dsdb.node.cluster.administration import Administration
 from dsdb.node.cluster.catalog_lease import keep_catalog_lease
 from dsdb.node.cluster.cluster_view import NodeClusterView
-from dsdb.node.cluster.joining import (
-    Membership,
-    absent_nodes,
-    ask_to_renew,
-    outdated_nodes,
-)
+from dsdb.node.cluster.joining import Membership, absent_nodes, ask_to_renew, outdated_nodes
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.cluster.range_bounds import RangeBounds
 from dsdb.node.cluster.range_checks import RangeChecks
@@ -58,6 +53,7 @@ from dsdb.node.cluster.recovery import Recovery
 from dsdb.node.cluster.reporting import Reporting
 from dsdb.node.cluster.steering import Steering
 from dsdb.node.connections import ConnectionDispatcher
+from dsdb.node.cut_off import CutOffWatch
 from dsdb.node.duplicate import DuplicateSearch
 from dsdb.node.full_disks import describe_full_disks
 from dsdb.node.http.history import LoadHistory, read_node
@@ -132,7 +128,7 @@ class NodeParts:
         self._own = own = self._own_entry(config, address)
 
         self.tasks = BackgroundTasks(clock)
-        self.peers = Peers(network, clock, address_of=self._address_of, tasks=self.tasks)
+        self.peers = Peers(network, clock, address_of=self._address_of, members=self.directory.node_ids, tasks=self.tasks)
         self.peers.hello = Hello(self.identity.cluster_id, node_id)
         transport = RpcTransport(self.peers, self._node_of)
         self._timestamps = DeferredTimestamps()
@@ -159,7 +155,7 @@ class NodeParts:
         self.history = LoadHistory(
             node_id, clock, partial(read_node, self.sessions.outcomes, self.txn_counters, config.store, opened.engine)
         )
-        self.readiness = Readiness(self.oracle, clock)
+        self.readiness = Readiness(self.oracle, clock, self.cut_off.reason)
         self.lease_changes = 0
         self.rpc = RpcServer(Registry())
         self.rpc.cluster_id, self.rpc.node_id = self.identity.cluster_id, node_id
@@ -188,7 +184,7 @@ class NodeParts:
             self.store.waits,
             node_id,
             self.peers,
-            nodes=lambda: [entry.node_id for entry in self.directory.entries()],
+            nodes=self.directory.node_ids,
             sessions=lambda: self.activity.session_parties(),
         )
         resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner)
@@ -296,6 +292,7 @@ class NodeParts:
             clock=self._clock,
             ask=lambda node_id, request: self.peers.call(node_id, LEADERS, request, timeout_s=LEADERS_ANSWER_S),
         )
+        self.cut_off = CutOffWatch(self.identity.node_id, self.peers, self.router.cache, self._clock)
         self.gatherer = Gatherer(
             router=self.router,
             peers=self.peers,
@@ -448,7 +445,7 @@ class NodeParts:
         )
         self.sessions.number_sessions_from(0 if self._former_address is None else self._own.started_ms)
         self.sessions.log_ins.owner_token = self._config.owner_token
-        self.sessions.check_quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum).check
+        self.sessions.check_quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum, self.cut_off.reason).check
         self.sessions.counters = self.statistics.source.counters = self.activity.counters
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
         self.sessions.publisher = services
@@ -492,6 +489,7 @@ class NodeParts:
             await self.tasks.start(nursery, name, run)
         self.tasks.start_vital(nursery, "place in the cluster", self.membership.run_while_member)
         self.tasks.start_soon(nursery, "records of dead gateways", self.janitor.run)
+        self.tasks.start_soon(nursery, "unreachable leaseholders", self.cut_off.run)
         self.tasks.start_soon(nursery, "history of the load", self.history.run)
         self.tasks.start_soon(nursery, "parts of joins", self.exchange_buffers.drop_old)
         self.tasks.start_soon(nursery, "catalogue lease", partial(keep_catalog_lease, self.leases, self.found, self.membership))

@@ -8,7 +8,7 @@ Only the leaseholder of the system range answers the read, so an answer proves t
 Invariants:
 - No statement runs before the node has read the cluster settings and the catalogue, which hold its session's defaults.
 - A client that does not require a quorum always gets its session.  So an operator can look at a cut-off node.
-- A client waits through a fail-over.  It is refused early only if the node cannot connect to a quorum.
+- A client waits through a fail-over.  It is refused early only if the node cannot connect to a quorum, or is cut off from a leaseholder.
 """
 
 from collections.abc import Callable
@@ -28,9 +28,15 @@ _OPERATOR_HINT = "To look at this node anyway, use `dsdb sql`, or connect with o
 
 
 class QuorumCheck:
-    """Decides whether a log-in may begin.  lost_quorum: names the nodes that the system range lacks for a quorum, or returns None."""
+    """Decides whether a log-in may begin.
 
-    def __init__(self, settings: ClusterSettings, leases: CatalogLeases, lost_quorum: Callable[[], str | None]) -> None:
+    lost_quorum: names the nodes that the system range lacks for a quorum; cut_off: names a leaseholder that only other nodes reach.
+    """
+
+    def __init__(
+        self, settings: ClusterSettings, leases: CatalogLeases, lost_quorum: Callable[[], str | None], cut_off: Callable[[], str | None]
+    ) -> None:
+        self._cut_off = cut_off
         self._settings = settings
         self._leases = leases
         self._lost_quorum = lost_quorum
@@ -40,6 +46,8 @@ class QuorumCheck:
         if not requires_quorum and self._has_defaults:
             return True
         for limit_s in TRIES_S:
+            if requires_quorum and self._cut_off() is not None:
+                break
             with trio.move_on_after(limit_s):
                 try:
                     await self._settings.refresh()
@@ -52,7 +60,7 @@ class QuorumCheck:
                 return False
             if self._lost_quorum() is not None:
                 break
-        reason = self._lost_quorum() or f"the system range has not answered for {sum(TRIES_S):g} seconds"
+        reason = self._cut_off() or self._lost_quorum() or f"the system range has not answered for {sum(TRIES_S):g} seconds"
         hint = f"Connect to another node of the cluster. {_OPERATOR_HINT}" if self._has_defaults else NODES_DOWN_HINT
         raise CannotConnectNowError(f"the node cannot serve statements: {reason}", hint=hint)
 

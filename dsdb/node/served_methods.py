@@ -45,6 +45,7 @@ from dsdb.txn.notifications.sending import ANNOUNCE
 def serve_methods(parts: NodeParts) -> None:
     """Register the handlers of all methods with the node's RPC server."""
     registry = parts.rpc.registry
+    parts.peers.offer_relay(registry)
     reading_ahead = ReadAheadServer(parts.store)
     registry.serve_calls(KV_CALL, reading_ahead.serve, reading_ahead.try_start)
     registry.serve_calls(CHANGES_CALL, parts.store.serve)

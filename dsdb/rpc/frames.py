@@ -78,6 +78,11 @@ class FrameReader:
     def __init__(self) -> None:
         self._buffer = bytearray()
 
+    @property
+    def is_amid_oneway(self) -> bool:
+        """Return whether only a part of a one-way message has arrived."""
+        return len(self._buffer) > 4 and self._buffer[4] == ONEWAY
+
     def feed(self, data: bytes | bytearray) -> list[Frame]:
         """Return the frames that these bytes complete.  Their payloads are copies and may be kept.  Raises FrameError."""
         if not self._buffer and len(data) >= _HEADER_BYTES:

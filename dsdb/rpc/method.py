@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from dsdb.env import NodeStream
 from dsdb.env.pending import Pending
 from dsdb.kv.ids import NodeId
 
@@ -29,6 +30,8 @@ class MethodKind(enum.Enum):
     """One request, then chunks of bytes in reply, on a bulk connection."""
     UPLOAD = 4
     """One request and chunks of bytes, then one reply, on a bulk connection."""
+    TUNNEL = 5
+    """One request and an empty reply, on a new connection.  From then on its bytes are copied to and from another connection."""
 
 
 class Method(Generic[RequestT, ReplyT]):
@@ -61,7 +64,7 @@ class Method(Generic[RequestT, ReplyT]):
 class Handler:
     """The functions that serve a method.  The method's kind decides which fields are set."""
 
-    __slots__ = ("download", "handle", "method", "oneway", "try_fast", "upload")
+    __slots__ = ("download", "handle", "method", "oneway", "try_fast", "tunnel", "upload")
 
     def __init__(self, method: Method[Any, Any]) -> None:
         self.method = method
@@ -70,6 +73,7 @@ class Handler:
         self.oneway: Callable[[NodeId, Any], None] | None = None
         self.download: Callable[[Any], AsyncIterator[Any]] | None = None
         self.upload: Callable[[Any, AsyncIterator[bytes]], Awaitable[Any]] | None = None
+        self.tunnel: Callable[[Any], Awaitable[NodeStream]] | None = None
 
 
 class Registry:
@@ -108,6 +112,10 @@ class Registry:
     ) -> None:
         """Serve an UPLOAD.  `consume(request, chunks)` returns the reply."""
         self._add(method, MethodKind.UPLOAD).upload = consume
+
+    def serve_tunnels(self, method: Method[RequestT, None], open_far_end: Callable[[RequestT], Awaitable[NodeStream]]) -> None:
+        """Serve a TUNNEL.  `open_far_end` returns the other connection."""
+        self._add(method, MethodKind.TUNNEL).tunnel = open_far_end
 
     def _add(self, method: Method[Any, Any], kind: MethodKind) -> Handler:
         if method.kind is not kind or method.number in self.handlers:

@@ -1,44 +1,44 @@
-"""The calling side of node RPC: one control connection per peer, opened on first use, and a few connections for bulk data.
+"""The calling side of node RPC: one route to each peer, opened on first use.  It is direct if that works, and else a detour (`routes`).
 
-    call, begin_call ──▶ frame ──▶ … ──▶ reader ──▶ wakes the task that waits for the reply
-    send (one-way) ──▶ frame, or nothing without a connection
+    no connection ─▶ connect directly ──────────────────────────────────────────────────────────────▶ direct
+                       └─ fails, or takes HEAD_START_S ─▶ find a relay ─▶ detour ─ direct works again ─┘
+
+So the layers above see a broken link as one broken connection, as long as some node reaches both of its ends.
 
 Invariants:
 - Every call ends exactly once: with its reply, NotSent (no effect), ReplyLost (effect unknown) or CallFailed.  One sweeper ends calls after
   their deadline, so calls need no timers of their own.
 - After a connection breaks, the next call or message opens a new one, at most every RECONNECT_PAUSE_S.  While a peer is unreachable, calls
   fail at once.  A failure older than FAILURE_AGE_MAX_S does not count, because the peer may be back.
-- A connection is used only once the intended node has answered on it.  An answer from another node at that address is no sign of life of
-  the intended one.
-- If a peer owes answers and stays silent for SILENCE_MAX_S, its control and bulk connections are closed, and their calls end.
+- No call waits for the search for a relay beyond the direct attempt, so a dead peer is known as soon as without it.
+- A peer that refuses this node is not reached by a detour.
+- The return from a detour fails no call: the detour stays open until its calls and streams have ended.
 """
 
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from typing import Any
+import math
+import random
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from contextlib import suppress
 
-import msgspec
 import trio
 
-from dsdb.env import Address, Clock, Network, NodeStream, TlsNetwork, UntrustedError, beats
+from dsdb.env import Address, Clock, Network, NodeStream, UntrustedError, beats
 from dsdb.env.pending import Pending
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.ids import NodeId
-from dsdb.rpc.errors import STOPPING, CallFailed, FrameError, NotSent, NotTrusted, Refused, ReplyLost, RpcError, UnknownMethod, node_instead
-from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, RPC_MAGIC, Frame, FrameKind, FrameReader, encode_frame, encode_header
-from dsdb.rpc.method import Method, ReplyT, RequestT
-from dsdb.rpc.send_queue import SendQueue
-from dsdb.rpc.server import NO_METHOD, UNTYPED_ERROR, ErrorReply, Hello, too_old
-from dsdb.storage import formats
+from dsdb.rpc.connection import SWEEP_INTERVAL_S, Connection, error_of
+from dsdb.rpc.errors import STOPPING, Declined, FrameError, NotSent, NotTrusted, Refused, ReplyLost, RpcError, node_instead
+from dsdb.rpc.frames import FrameKind, FrameReader, encode_frame, encode_header
+from dsdb.rpc.method import Method, Registry, ReplyT, RequestT
+from dsdb.rpc.routes import CONNECT_ERRORS, CONNECT_TIMEOUT_S, DIRECT, REACHES, TUNNEL, Dialer, ReachesReply, RelayRequest, Route
+from dsdb.rpc.server import Hello
 
 log = logging.getLogger("dsdb.rpc")
 REFUSALS = logging.getLogger("dsdb.rpc.refusals")
 """For what an operator must mend.  `dsdb start` also shows it at the terminal."""
 
-CONNECT_TIMEOUT_S = 1.0
-"""Time after which a peer that does not answer counts as unreachable."""
-GREETING_TIMEOUT_S = 2.0
-"""Additional time for the greeting.  The peer's kernel accepts a connection at once, but its event loop must answer."""
 RECONNECT_PAUSE_S = 0.1
 """Minimum time between two attempts to connect to a peer."""
 REFUSED_PAUSE_S = 1.0
@@ -47,53 +47,42 @@ FAILURE_AGE_MAX_S = 1.0
 """If no attempt to connect was due for this long, calls wait for the next one, …"""
 RECHECK_S = 0.25
 """… but only so long, because the peer is probably still unreachable."""
-SWEEP_INTERVAL_S = 0.25
-"""Interval at which overdue calls are ended, and so the precision of deadlines."""
-PING_AFTER_S = 0.5
-"""A peer that owes answers is pinged after this much silence."""
-SILENCE_MAX_S = 2.0
-"""A peer that owes answers is given up after this much silence.  TCP would wait for minutes."""
 CALL_TIMEOUT_S = 10.0
 """Default time limit of a call."""
-SEND_QUEUE_BYTES_MAX = 32 * 1024 * 1024
-"""One-way messages are dropped while more than this waits to be sent.  Raft sends them again."""
-IDLE_BULK_CONNECTIONS_MAX = 4
-"""Maximum number of idle bulk connections per peer."""
-
-_DECODE_ERROR = msgspec.msgpack.Decoder(ErrorReply).decode
-_ENCODE = msgspec.msgpack.Encoder().encode
-_CONNECT_ERRORS = (OSError, trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError, NotSent, FrameError, msgspec.DecodeError)
-"""Errors that can occur before a connection is ready."""
-
-
-class _Call(Pending[ReplyT]):
-    """A call that was sent.  Cancelling the task that waits for it notifies the other node."""
-
-    __slots__ = ("call_id", "connection", "deadline", "method")
-
-    def __init__(self, connection: "_Connection", call_id: int, method: Method[Any, ReplyT], deadline: float) -> None:
-        Pending.__init__(self)
-        self.connection, self.call_id, self.method, self.deadline = connection, call_id, method, deadline
-
-    def _abort(self, raise_cancel: object) -> trio.lowlevel.Abort:
-        self.connection.cancel(self)
-        return super()._abort(raise_cancel)
+HEAD_START_S = 0.25
+"""Time that a direct attempt gets before the search for a relay begins."""
+RELAYS_ASKED_MAX = 6
+"""Nodes that one search asks.  The next search draws others."""
+SEARCH_PAUSE_MIN_S, SEARCH_PAUSE_MAX_S, SEARCH_PAUSE_PART = 0.25, 2.0, 0.1
+"""Bounds of the time between two searches, which is this part of the time for which the peer has been lost: it is probably dead."""
+RETURN_PAUSE_S = 1.0
+"""Time between two direct attempts during a detour."""
+STEADY_S, STAY_MAX_S = 60.0, 32.0
+"""If a link breaks again within STEADY_S of a return, the next detour lasts twice as long, up to STAY_MAX_S."""
+ENDED_ROUTES_MAX = 4
+"""Routes that a Hello names as ended."""
 
 
 class Peers:
-    """Calls other nodes from this one."""
+    """Calls other nodes from this one.  members: returns the nodes of the cluster, which may relay for each other."""
 
     def __init__(
-        self, network: Network, clock: Clock, *, address_of: Callable[[NodeId], Address | None], tasks: BackgroundTasks | None = None
+        self,
+        network: Network,
+        clock: Clock,
+        *,
+        address_of: Callable[[NodeId], Address | None],
+        members: Callable[[], Sequence[NodeId]] = tuple,
+        tasks: BackgroundTasks | None = None,
     ) -> None:
         self.tasks = tasks or BackgroundTasks(clock)
-        self._network = network
+        self.dialer = Dialer(network, clock, address_of, lambda: self.hello, lambda: self.cluster_format())
+        self.members = members
         self._clock = clock
-        self._address_of = address_of
         self._peers: dict[NodeId, _Peer] = {}
         self._nursery: trio.Nursery | None = None
-        self._sweep_wanted: trio.Event | None = None
-        """Wakes the sweeper, which sleeps while no call waits for an answer."""
+        self._has_peers = trio.Event()
+        """Starts the sweeper, which a single node does not need."""
         self.has_stopped = False
         """`run` has ended, because the node ends.  Callers that are shielded from its cancellation must not try again."""
         self.hello = Hello("", NodeId(0))
@@ -112,19 +101,14 @@ class Peers:
             self._nursery, self.has_stopped = nursery, False
             task_status.started()
             try:
+                await self._has_peers.wait()
                 while True:
-                    await beats.sleep(SWEEP_INTERVAL_S)
+                    await beats.sleep_to_beat(SWEEP_INTERVAL_S)
                     now = self._clock.now()
                     for peer in self._peers.values():
                         peer.sweep(now)
-                    if not any(peer.needs_sweep for peer in self._peers.values()):
-                        self._sweep_wanted = trio.Event()
-                        await self._sweep_wanted.wait()
             finally:
                 self._nursery, self.has_stopped = None, True
-                with trio.CancelScope(shield=True):
-                    for peer in self._peers.values():
-                        await peer.close_idle()
 
     async def call(
         self, node_id: NodeId, method: Method[RequestT, ReplyT], request: RequestT, *, timeout_s: float = CALL_TIMEOUT_S
@@ -133,8 +117,7 @@ class Peers:
 
         Cancellation notifies the other node but does not wait for it, so the effect of the call is then unknown.
         """
-        connection = await self._peer(node_id).connected()
-        self._wake_sweeper()
+        connection = await self.peer(node_id).connected()
         return await connection.begin_call(method, request, self._clock.now() + timeout_s).wait()
 
     def begin_call(
@@ -148,13 +131,11 @@ class Peers:
         connection = None if peer is None else peer.connection
         if connection is None:
             return None
-        if self._sweep_wanted is not None:
-            self._wake_sweeper()
         return connection.begin_call(method, request, deadline)
 
     def send(self, node_id: NodeId, method: Method[RequestT, None], message: RequestT) -> bool:
         """Send a one-way message if there is a connection, else start to connect.  Return whether it was sent."""
-        peer = self._peers.get(node_id) or self._peer(node_id)
+        peer = self._peers.get(node_id) or self.peer(node_id)
         if peer.connection is None:
             peer.start_connecting()
             return False
@@ -163,7 +144,7 @@ class Peers:
     def connect_nowait(self, node_id: NodeId) -> None:
         """Start to connect to a node, unless there is a connection."""
         if self.is_running and not self.is_connected(node_id):
-            self._peer(node_id).start_connecting()
+            self.peer(node_id).start_connecting()
 
     def is_unreachable(self, node_id: NodeId) -> bool:
         """Return whether the last attempt to connect has failed.  Call `connect_nowait` before, so that an old failure does not count."""
@@ -175,21 +156,29 @@ class Peers:
         peer = self._peers.get(node_id)
         return peer is not None and peer.connection is not None
 
+    def lost_nodes(self) -> dict[NodeId, float]:
+        """Return the nodes to which this one has lost its connection or cannot get one, and for how many seconds."""
+        now = self._clock.now()
+        return {node_id: now - peer.lost_at for node_id, peer in self._peers.items() if peer.connection is None}
+
+    def detours(self) -> dict[NodeId, NodeId]:
+        """Return the nodes that this one reaches only by a detour, and their relays.  Other threads may call it."""
+        routes = [connection.route for peer in list(self._peers.values()) if (connection := peer.connection) is not None]
+        return {route.node_id: route.via for route in routes if route.via != DIRECT}
+
     def refusal_by(self, node_id: NodeId) -> str | None:
         """Return why a node that runs refuses this one, or this one it; None if it does not."""
         peer = self._peers.get(node_id)
         return None if peer is None else peer.why_refused
 
     def reset_connection(self, node_id: NodeId) -> None:
-        """Close the control connection to a node whose address has changed, so that the next call uses the new address at once."""
+        """Close the connections to a node whose address has changed, so that the next call uses the new address at once."""
         if peer := self._peers.get(node_id):
             peer.reset_connection()
 
     async def download(self, node_id: NodeId, method: Method[RequestT, None], request: RequestT) -> AsyncGenerator[bytes, None]:
         """Call a DOWNLOAD and yield its chunks.  Closing the iterator early stops the other node.  Raises as `call`."""
-        peer = self._peer(node_id)
-        stream, frames = await peer.open_bulk()
-        self._wake_sweeper()
+        connection, stream, frames = await self.peer(node_id).open_bulk()
         is_clean = False
         try:
             try:
@@ -201,20 +190,17 @@ class Peers:
                             return
                         if frame.kind == FrameKind.ERROR:
                             is_clean = True
-                            raise _error_of(method, frame)
+                            raise error_of(method, frame)
                         yield frame.payload
             except (trio.BrokenResourceError, trio.ClosedResourceError, FrameError) as error:
                 raise ReplyLost(f"the stream from node {node_id} broke: {error}") from error
             raise ReplyLost(f"the stream from node {node_id} ended early")
         finally:
-            with trio.CancelScope(shield=True):
-                await peer.return_bulk(stream, frames, is_clean=is_clean)
+            await connection.return_bulk(stream, frames, is_clean=is_clean)
 
     async def upload(self, node_id: NodeId, method: Method[RequestT, ReplyT], request: RequestT, chunks: AsyncIterator[bytes]) -> ReplyT:
         """Call an UPLOAD with chunks and return its reply.  Raises as `call`."""
-        peer = self._peer(node_id)
-        stream, frames = await peer.open_bulk()
-        self._wake_sweeper()
+        connection, stream, frames = await self.peer(node_id).open_bulk()
         try:
             await stream.send_all(encode_frame(FrameKind.REQUEST, method.number, 1, method.encode(request)))
             async for chunk in chunks:
@@ -224,26 +210,43 @@ class Peers:
             while data := await stream.receive_some():
                 for frame in frames.feed(data):
                     if frame.kind == FrameKind.ERROR:
-                        raise _error_of(method, frame)
+                        raise error_of(method, frame)
                     return method.decode_reply(frame.payload)
         except (trio.BrokenResourceError, trio.ClosedResourceError, FrameError) as error:
             raise ReplyLost(f"the stream to node {node_id} broke: {error}") from error
         finally:
-            with trio.CancelScope(shield=True):
-                await peer.return_bulk(stream, frames, is_clean=False)
+            await connection.return_bulk(stream, frames, is_clean=False)
         raise ReplyLost(f"node {node_id} closed the stream without a reply")
 
-    def _wake_sweeper(self) -> None:
-        if self._sweep_wanted is not None:
-            self._sweep_wanted.set()
-            self._sweep_wanted = None
+    def offer_relay(self, registry: Registry) -> None:
+        """Relay for nodes that cannot reach each other."""
+        registry.serve_calls(REACHES, self._serve_reaches)
+        registry.serve_tunnels(TUNNEL, self._open_far_end)
 
-    def _peer(self, node_id: NodeId) -> "_Peer":
+    async def _serve_reaches(self, request: RelayRequest) -> ReachesReply:
+        if request.node_id in self.members():
+            with suppress(NotSent):
+                # Without a search of its own, or nodes would keep asking each other about a dead one.
+                connection = await self.peer(request.node_id).connected(searches=False)
+                return ReachesReply(connection.route.via == DIRECT)
+        return ReachesReply(False)
+
+    async def _open_far_end(self, request: RelayRequest) -> NodeStream:
+        if request.node_id not in self.members():
+            raise Declined(f"node {request.node_id} is not known here")
+        try:
+            return await self.dialer.open_far_end(request.node_id)
+        except CONNECT_ERRORS as error:
+            raise Declined(f"node {request.node_id} cannot be reached from here") from error
+
+    def peer(self, node_id: NodeId) -> "_Peer":
+        """Return the state of a node, for this module.  Raises NotSent."""
         peer = self._peers.get(node_id)
         if peer is None:
             if self._nursery is None:
                 raise NotSent("this node is not connected to others yet")
-            peer = self._peers[node_id] = _Peer(self, node_id, self._network, self._clock, self._nursery)
+            peer = self._peers[node_id] = _Peer(self, node_id, self._clock, self._nursery)
+            self._has_peers.set()
         return peer
 
     @property
@@ -251,21 +254,21 @@ class Peers:
         """Return whether `run` keeps the connections."""
         return self._nursery is not None
 
-    def resolve(self, node_id: NodeId) -> Address:
-        """Return the address of a node.  Raises NotSent if it is unknown."""
-        address = self._address_of(node_id)
-        if address is None:
-            raise NotSent(f"the address of node {node_id} is not known")
-        return address
-
 
 class _Peer:
-    """One other node: its control connection, if there is one, and idle bulk ones."""
+    """One other node: its connection, if there is one, and the attempts to get one."""
 
-    def __init__(self, peers: Peers, node_id: NodeId, network: Network, clock: Clock, nursery: trio.Nursery) -> None:
-        self._peers, self._node_id, self._network, self._clock, self._nursery = peers, node_id, network, clock, nursery
-        self.connection: _Connection | None = None
+    def __init__(self, peers: Peers, node_id: NodeId, clock: Clock, nursery: trio.Nursery) -> None:
+        self._peers, self._node_id, self._clock, self._nursery = peers, node_id, clock, nursery
+        self.connection: Connection | None = None
+        """The one that new calls use."""
+        self._connections: list[Connection] = []
+        """That one, and detours whose calls have not ended yet."""
+        self._ended: deque[int] = deque(maxlen=ENDED_ROUTES_MAX)
+        self.lost_at = clock.now()
+        """Since when there is no connection."""
         self._connecting: trio.Event | None = None
+        """During a direct attempt: set when it ends, or a detour is open."""
         self._error = "it does not answer"
         """Why there is no connection."""
         self._refused: NotSent | None = None
@@ -277,19 +280,29 @@ class _Peer:
         self._retry_at = 0.0
         self._recheck_until = 0.0
         """Calls wait until then for an attempt that follows an old failure."""
-        self._idle_bulk: list[tuple[NodeStream, FrameReader]] = []
-        self._busy_bulk: list[NodeStream] = []
+        self._is_wanted_back = False
+        """A connection has ended, and no attempt was refused since.  So attempts go on without calls: a peer that has only been cut off
+        does not announce itself as one that restarts does."""
+        self._is_searching = False
+        self._search_at = 0.0
+        """No search for a relay begins before then."""
+        self._returned_at = -math.inf
+        """When a direct connection last replaced a detour that was needed."""
+        self._stay_s = RETURN_PAUSE_S
+        """Least duration of the last detour."""
+        self._is_link_broken = False
+        """A direct attempt has failed during this detour, and that is logged."""
 
-    async def connected(self) -> "_Connection":
+    async def connected(self, *, searches: bool = True) -> Connection:
         if self.connection is not None:
             return self.connection
-        self.start_connecting()
+        self.start_connecting(searches=searches)
         if self._connecting is not None and not self._is_unreachable:
             await self._connecting.wait()
         elif self._connecting is not None and not self.has_failed_lately:
             with trio.move_on_after(max(self._recheck_until - self._clock.now(), 0.0)):
                 await self._connecting.wait()
-        connection: _Connection | None = self.connection  # the event may also mean that connecting failed
+        connection: Connection | None = self.connection  # the event may also mean that connecting failed
         if connection is None:
             raise self._unreachable()
         return connection
@@ -337,47 +350,36 @@ class _Peer:
             REFUSALS.error('%s runs, but it and this node refuse each other: "%s"', known, message)
 
     def reset_connection(self) -> None:
-        self._is_unreachable, self._retry_at = False, 0.0
-        self.drop()
+        self._is_unreachable, self._retry_at, self._search_at = False, 0.0, 0.0
+        for connection in self._connections:
+            connection.close()
 
-    def drop(self) -> None:
-        if self.connection is not None:
-            self._peers.tasks.start_job(self._nursery, "connections to nodes", self.connection.stream.aclose)
+    async def open_bulk(self) -> tuple[Connection, NodeStream, FrameReader]:
+        connection = await self.connected()
+        try:
+            return connection, *await connection.open_bulk()
+        except CONNECT_ERRORS as error:
+            self._note_failure(error)
+            raise self._unreachable() from error
 
     def sweep(self, now: float) -> None:
-        if self.connection is not None:
-            self.connection.sweep(now)
-            if self.connection.is_silent(now, owes_bulk=bool(self._busy_bulk)):
-                log.info("closing the connection to node %d, which does not answer", self._node_id)
-                self.drop()
-
-    @property
-    def needs_sweep(self) -> bool:
-        """Return whether the peer owes an answer, or was silent while it owed one."""
-        return bool(self._busy_bulk) or (self.connection is not None and self.connection.needs_sweep)
-
-    async def open_bulk(self) -> tuple[NodeStream, FrameReader]:
+        for connection in self._connections:
+            connection.sweep(now, is_replaced=connection is not self.connection)
         if self.connection is None:
-            self.start_connecting()  # only the control connection shows whether the peer is alive
-        if self._idle_bulk:
-            stream, frames = self._idle_bulk.pop()
-        else:
-            try:
-                stream, frames = await self._open()
-            except _CONNECT_ERRORS as error:
-                self._note_failure(error)
-                raise self._unreachable() from error
-        self._busy_bulk.append(stream)
-        return stream, frames
+            if self._is_wanted_back and now >= self._search_at:
+                self.start_connecting()
+        elif self.connection.route.via != DIRECT:
+            self._start_direct()
 
-    async def return_bulk(self, stream: NodeStream, frames: FrameReader, *, is_clean: bool) -> None:
-        self._busy_bulk.remove(stream)
-        if is_clean and len(self._idle_bulk) < IDLE_BULK_CONNECTIONS_MAX:
-            self._idle_bulk.append((stream, frames))
-        else:
-            await stream.aclose()
+    def start_connecting(self, *, searches: bool = True) -> None:
+        self._start_direct()
+        if searches and not self._is_searching and self._clock.now() >= self._search_at and self._peers.is_running:
+            self._is_searching = True
+            self._peers.tasks.start_job(self._nursery, "connections to nodes", self._run_detour)
 
-    def start_connecting(self) -> None:
+    # ---- The direct route ----
+
+    def _start_direct(self) -> None:
         if self._connecting is None and self._clock.now() >= self._retry_at:
             if not self._peers.is_running:
                 self._error = STOPPING
@@ -385,186 +387,123 @@ class _Peer:
             if self._is_unreachable and self._refused is None and self._clock.now() - self._retry_at > FAILURE_AGE_MAX_S:
                 self._error, self._recheck_until = "it does not answer", self._clock.now() + RECHECK_S
             self._connecting = trio.Event()
-            self._peers.tasks.start_job(self._nursery, "connections to nodes", self._run)
+            self._peers.tasks.start_job(self._nursery, "connections to nodes", self._run_direct)
 
-    async def _open(self) -> tuple[NodeStream, FrameReader]:
-        """Connect, and wait until the intended node has answered.  Raises _CONNECT_ERRORS."""
-        timeout_s = CONNECT_TIMEOUT_S + (GREETING_TIMEOUT_S if isinstance(self._network, TlsNetwork) else 0.0)
-        with trio.fail_after(timeout_s):
-            stream = await self._network.connect(self._peers.resolve(self._node_id))
-        try:
-            with trio.fail_after(GREETING_TIMEOUT_S):
-                return stream, await self._greet(stream)
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                await stream.aclose()
-            raise
-
-    async def _greet(self, stream: NodeStream) -> FrameReader:
-        """Send a Hello and wait for the answer.  Raises Refused, FrameError, BrokenResourceError."""
-        # Ids that are not positive stand for addresses, such as those of --join, where any node may answer.
-        hello = msgspec.structs.replace(self._peers.hello, wanted=max(self._node_id, NodeId(0)), format=formats.CLUSTER)
-        await stream.send_all(RPC_MAGIC + encode_frame(FrameKind.HELLO, 0, 0, _ENCODE(hello)) + encode_frame(FrameKind.PING, 0, 0, b""))
-        frames = FrameReader()
-        while data := await stream.receive_some():
-            for frame in frames.feed(data):
-                if frame.kind == FrameKind.ERROR:
-                    reason = _DECODE_ERROR(frame.payload).message
-                    raise Refused(reason, reason)
-                if frame.kind == FrameKind.PONG:
-                    needed = self._peers.cluster_format()
-                    if (frame.payload[0] if frame.payload else formats.CLUSTER_OF_LAST_RELEASE) < needed:
-                        reason = too_old(self._node_id, needed)
-                        raise Refused(reason, reason)
-                    return frames
-        raise trio.BrokenResourceError("it closed the connection")
-
-    async def _run(self) -> None:
+    async def _run_direct(self) -> None:
         """Connect, then read until the connection ends."""
-        assert self._connecting is not None
-        stream: NodeStream | None = None
+        route = self._peers.dialer.new_route(self._node_id, DIRECT)
         try:
-            stream, frames = await self._open()
-        except _CONNECT_ERRORS as error:
-            self._note_failure(error)
-            self._is_unreachable = True
-            self._retry_at = self._clock.now() + (RECONNECT_PAUSE_S if self._refused is None else REFUSED_PAUSE_S)
-            await self._close_bulk()
+            stream, frames = await self._peers.dialer.open(route, tuple(self._ended))
+        except CONNECT_ERRORS as error:
+            self._note_direct_failure(error)
             return
         finally:
             # Also after a cancellation, so that waiting callers learn that there is no connection.
-            if self.connection is None and stream is None:
-                self._done_connecting()
-        self.connection = connection = _Connection(self._node_id, stream)
+            assert self._connecting is not None
+            self._connecting.set()
+            self._connecting = None
+        if self._is_link_broken:
+            log.info("the link to node %d works again", self._node_id)
+            self._is_link_broken, self._returned_at = False, self._clock.now()
+        await self._use(route, stream, frames)
+
+    def _note_direct_failure(self, error: Exception) -> None:
+        self._note_failure(error)
+        now = self._clock.now()
+        if self.connection is None:
+            self._is_unreachable = True
+            self._is_wanted_back &= isinstance(error, trio.TooSlowError | OSError) and not isinstance(error, ConnectionRefusedError)
+            self._retry_at = now + (RECONNECT_PAUSE_S if self._refused is None else REFUSED_PAUSE_S)
+            return
+        self._retry_at = max(self._retry_at, now + RETURN_PAUSE_S)
+        if not self._is_link_broken:
+            self._is_link_broken = True
+            via = self.connection.route.via
+            log.warning("the link to node %d is broken (%s); calls to it go through node %d", self._node_id, self._error, via)
+
+    async def _use(self, route: Route, stream: NodeStream, frames: FrameReader) -> None:
+        """Send new calls over a connection, and read from it until it ends."""
+        self.connection = connection = Connection(route, stream, self._peers.dialer)
+        self._connections.append(connection)
         self._is_unreachable, self._refused, self.refusal = False, None, ""
-        self._done_connecting()
         try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(connection.send_queue.run)
-                await connection.read(frames)
-                nursery.cancel_scope.cancel()
+            await connection.run(frames)
         finally:
-            self.connection, self._error, self._refused = None, "the connection to it has just ended", None
-            self._retry_at = self._clock.now() + RECONNECT_PAUSE_S
-            connection.fail_all()
-            with trio.CancelScope(shield=True):
-                await stream.aclose()
-                await self._close_bulk()
+            self._connections.remove(connection)
+            self._ended.append(route.number)
+            if self.connection is connection:
+                self.connection, self._error, self._refused = None, "the connection to it has just ended", None
+                self.lost_at = self._clock.now()
+                self._retry_at = self._search_at = self.lost_at + RECONNECT_PAUSE_S
+                self._is_wanted_back = self._node_id in self._peers.members()
+            await connection.end()
 
-    async def _close_bulk(self) -> None:
-        """Close all bulk connections.  The calls that use them fail and return them."""
-        for stream in list(self._busy_bulk):
-            await stream.aclose()
-        await self.close_idle()
+    # ---- Detours ----
 
-    async def close_idle(self) -> None:
-        idle, self._idle_bulk = self._idle_bulk, []
-        for stream, _ in idle:
-            await stream.aclose()
-
-    def _done_connecting(self) -> None:
+    async def _run_detour(self) -> None:
+        """Search for a relay, then read from the detour until it ends."""
+        try:
+            found = await self._search()
+        finally:
+            now = self._clock.now()
+            self._is_searching = False
+            self._search_at = now + min(max((now - self.lost_at) * SEARCH_PAUSE_PART, SEARCH_PAUSE_MIN_S), SEARCH_PAUSE_MAX_S)
+        if found is None:
+            return
+        if self.connection is not None:
+            await found[1].aclose()
+            return
+        self._stay_s = min(2 * self._stay_s, STAY_MAX_S) if now - self._returned_at < STEADY_S else RETURN_PAUSE_S
+        self._retry_at = now + self._stay_s
         if self._connecting is not None:
             self._connecting.set()
-        self._connecting = None
+            self._connecting = trio.Event()
+        await self._use(*found)
 
-
-class _Connection:
-    """An open control connection."""
-
-    def __init__(self, node_id: NodeId, stream: NodeStream) -> None:
-        self._node_id = node_id
-        self.stream = stream
-        self.send_queue = SendQueue(stream, buffer_bytes_max=SEND_QUEUE_BYTES_MAX)
-        self._calls: dict[int, _Call[Any]] = {}
-        self._next_call_id = 1
-        self._is_closed = False
-        self._was_heard = True  # the peer sent something since the last sweep
-        self._silent_since: float | None = None  # start of the silence by this node's clock, while the peer owes answers
-
-    def begin_call(self, method: Method[RequestT, ReplyT], request: RequestT, deadline: float) -> _Call[ReplyT]:
-        if self._is_closed:
-            raise NotSent(f"the connection to node {self._node_id} has just closed")
-        call_id = self._next_call_id
-        self._next_call_id = (call_id + 1) & 0xFFFFFFFF or 1
-        frame = encode_frame(REQUEST, method.number, call_id, method.encode(request))
-        call = self._calls[call_id] = _Call(self, call_id, method, deadline)
-        self.send_queue.send(frame)
-        return call
-
-    def cancel(self, call: _Call[Any]) -> None:
-        del self._calls[call.call_id]
-        self.send_queue.send(encode_frame(FrameKind.CANCEL, call.method.number, call.call_id, b""))
-
-    def send_oneway(self, method: Method[Any, None], message: Any) -> bool:
-        if self._is_closed or self.send_queue.is_full:
-            return False
-        self.send_queue.send(encode_frame(ONEWAY, method.number, 0, method.encode(message)))
-        return True
-
-    async def read(self, frames: FrameReader) -> None:
-        """Process replies until the connection ends."""
-
-        def take(data: bytes) -> bool:
-            self._was_heard = True
-            for frame in frames.feed(data):
-                self._handle(frame)
-            return bool(data)
-
-        try:
-            await self.stream.receive_each(take)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass
-        except (FrameError, msgspec.DecodeError, msgspec.ValidationError) as error:
-            log.warning("closing the connection to node %d: %s", self._node_id, error)
-
-    def sweep(self, now: float) -> None:
-        late = [call_id for call_id, call in self._calls.items() if call.deadline < now]
-        for call_id in late:
-            call = self._calls.pop(call_id)
-            call.reject(ReplyLost(f"node {self._node_id} did not answer {call.method.name} in time"))
-            self.send_queue.send(encode_frame(FrameKind.CANCEL, call.method.number, call_id, b""))
+    async def _search(self) -> tuple[Route, NodeStream, FrameReader] | None:
+        """Ask some nodes whether they reach the peer, and connect through the first that does.  Return None if there is no need or way."""
+        if self._connecting is not None:
+            with trio.move_on_after(HEAD_START_S):
+                await self._connecting.wait()
+        found = None
+        offers, relays = trio.open_memory_channel[NodeId](RELAYS_ASKED_MAX)
+        async with trio.open_nursery() as nursery:
+            with offers:
+                for node_id in self._draw_relays() if self._needs_detour else ():
+                    nursery.start_soon(self._ask_relay, node_id, offers.clone())
+            async for via in relays:
+                if not self._needs_detour or (found := await self._open_detour(via)) is not None:
+                    break
+            nursery.cancel_scope.cancel()
+        return found
 
     @property
-    def needs_sweep(self) -> bool:
-        return bool(self._calls) or self._silent_since is not None
+    def _needs_detour(self) -> bool:
+        return self.connection is None and self._refused is None
 
-    def is_silent(self, now: float, *, owes_bulk: bool) -> bool:
-        """Return whether the peer has been silent for too long, and ping it before that.  Called by each sweep."""
-        if self._was_heard:
-            self._was_heard, self._silent_since = False, None
-        elif self._silent_since is None:
-            self._silent_since = now if self._calls or owes_bulk else None
-        elif now - self._silent_since >= SILENCE_MAX_S:
-            return True
-        elif now - self._silent_since >= PING_AFTER_S:
-            self.send_queue.send(encode_frame(FrameKind.PING, 0, 0, b""))
-        return False
+    def _draw_relays(self) -> list[NodeId]:
+        """Return nodes to ask: others in each search, and for each pair of nodes, so that relays share the load."""
+        peers = self._peers
+        members, own, detours = peers.members(), peers.hello.node_id, peers.detours()
+        if self._node_id not in members:
+            return []
+        nodes = [node_id for node_id in members if node_id not in (own, self._node_id) and node_id not in detours]
+        random.Random(f"{own} {self._node_id} {self._clock.now()}").shuffle(nodes)
+        return sorted(nodes, key=lambda node_id: not peers.is_connected(node_id))[:RELAYS_ASKED_MAX]
 
-    def fail_all(self) -> None:
-        self._is_closed = True
-        calls, self._calls = self._calls, {}
-        for call in calls.values():
-            call.reject(ReplyLost(f"the connection to node {self._node_id} broke before {call.method.name} was answered"))
+    async def _ask_relay(self, node_id: NodeId, offers: trio.MemorySendChannel[NodeId]) -> None:
+        # Nodes of dsdb 0.4 lack the method, and so do not relay.
+        with offers, suppress(RpcError), trio.move_on_after(CONNECT_TIMEOUT_S):
+            connection = await self._peers.peer(node_id).connected(searches=False)
+            if (await connection.begin_call(REACHES, RelayRequest(self._node_id), math.inf).wait()).is_reached:
+                offers.send_nowait(node_id)
 
-    def _handle(self, frame: Frame) -> None:
-        call = self._calls.pop(frame.call_id, None)
-        if call is None:
-            return  # cancelled or timed out before the reply arrived
+    async def _open_detour(self, via: NodeId) -> tuple[Route, NodeStream, FrameReader] | None:
+        route = self._peers.dialer.new_route(self._node_id, via)
         try:
-            if frame.kind == REPLY:
-                call.settle(call.method.decode_reply(frame.payload))
-            else:
-                call.reject(_error_of(call.method, frame))
-        except (msgspec.DecodeError, RecursionError, ValueError) as error:
-            call.reject(ReplyLost(f"the answer of node {self._node_id} to {call.method.name} cannot be read: {error}"))
-
-
-def _error_of(method: Method[Any, Any], frame: Frame) -> Exception:
-    if frame.method_id == UNTYPED_ERROR or method.decode_error is None:
-        message = _DECODE_ERROR(frame.payload).message
-        return (UnknownMethod if message.startswith(NO_METHOD) else CallFailed)(message)
-    detail = method.decode_error(frame.payload)
-    return CallFailed(detail) if method.error_exception is None else method.error_exception(detail)
-
-
-__all__ = ["Peers", "RpcError"]
+            return route, *await self._peers.dialer.open(route, tuple(self._ended))
+        except (Refused, NotTrusted, UntrustedError) as error:
+            self._note_failure(error)
+        except CONNECT_ERRORS as error:
+            log.info("node %d cannot be reached through node %d: %s", self._node_id, via, str(error) or "it does not answer")
+        return None

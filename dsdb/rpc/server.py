@@ -6,7 +6,8 @@
 Invariants:
 - One-way messages of a connection are received in the order in which they were sent.
 - A connection from another cluster, with another version, or for another node receives an error frame and is closed.
-- Invalid input ends only its own connection.  Only members of the cluster may send one-way messages and uploads.
+- Invalid input ends only its own connection.  Only members of the cluster may send one-way messages and uploads, and open tunnels.
+- When a caller says that it has given up a route, the connections on it end with their calls.  A broken link hides that they were closed.
 """
 
 import logging
@@ -45,12 +46,17 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
 
     cluster_id: empty until the node has joined a cluster; wanted: the node expected at this address, 0 for any.
     format: the newest format of the cluster that the node knows.  A PONG has the same of the other side.
+    via: the relay, 0 for none.  route: the same number on a control connection and its bulk connections; ended: the last routes to this
+    node that the caller has closed.  Nodes of dsdb 0.4 send none of these three, and ignore them.
     """
 
     cluster_id: str
     node_id: NodeId
     wanted: NodeId = NodeId(0)
     format: int = formats.CLUSTER_OF_LAST_RELEASE
+    via: NodeId = NodeId(0)
+    route: int = 0
+    ended: tuple[int, ...] = ()
 
 
 class ErrorReply(msgspec.Struct, frozen=True, array_like=True):
@@ -64,6 +70,8 @@ _DECODE_HELLO = msgspec.msgpack.Decoder(Hello).decode
 # Besides its own errors, the decoder raises RecursionError for deeply nested arrays, and subclasses of ValueError for invalid UTF-8.
 _DECODE_ERRORS = (msgspec.DecodeError, RecursionError, ValueError)
 _OF_METHODS = frozenset({REQUEST, ONEWAY})
+_OF_MEMBERS = (MethodKind.ONEWAY, MethodKind.UPLOAD, MethodKind.TUNNEL)
+_PONG = encode_frame(FrameKind.PONG, 0, 0, bytes([formats.CLUSTER]))
 NO_METHOD = "this node has no method"
 """How the refusal of an unknown method begins, in all versions."""
 TOO_OLD = "runs an older version of dsdb"
@@ -92,15 +100,27 @@ class RpcServer:
         """Returns the format that members must know."""
         self.on_misplaced: Callable[[str], None] = lambda _: None
         """Called with a sentence when a node of another cluster expects a member of its own at this address, with this node's id."""
+        self.tunnels = 0
+        """Connections that this node relays for others."""
+        self._connections: dict[_Connection, None] = {}
         self._last_refusal = ""
 
     async def serve(self, stream: NodeStream) -> None:
         """Serve one connection until it ends.  The caller has read its magic."""
+        connection = _Connection(self, self.registry, stream)
+        self._connections[connection] = None
         try:
-            await _Connection(self, self.registry, stream).run()
+            await connection.run()
         finally:
+            del self._connections[connection]
             with trio.CancelScope(shield=True):
                 await stream.aclose()
+
+    def end_routes(self, hello: Hello) -> None:
+        """End the connections that a node has closed on its side."""
+        for connection in self._connections if hello.ended else ():
+            if connection.sender == hello.node_id and connection.route in hello.ended:
+                connection.scope.cancel()
 
     def refusal_of(self, hello: Hello) -> str | None:
         """Return the reason to refuse a node, None to accept it."""
@@ -144,12 +164,17 @@ class _Connection:
         self._frames = FrameReader()
         self._unhandled: deque[Frame] = deque()
         """Frames that were received, from the first one that may have to wait."""
-        self._sender = NodeId(0)
+        self._tunnel: tuple[Handler, Any, int] | None = None
+        """The handler, request and call id of a tunnel that was asked for."""
+        self.scope = trio.CancelScope()
+        self.sender = NodeId(0)
+        self.route = 0
         self._is_member = False
         """Whether the peer's Hello named this cluster."""
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
+            self.scope = nursery.cancel_scope
             nursery.start_soon(self._send_queue.run)
             try:
                 await self._read(nursery)
@@ -165,6 +190,9 @@ class _Connection:
         take = partial(self._take, nursery)
         while True:
             await self._stream.receive_each(take)
+            if self._tunnel is not None:
+                await self._serve_tunnel(*self._tunnel)
+                return
             if not self._unhandled:
                 return
             while self._unhandled:
@@ -177,10 +205,14 @@ class _Connection:
                     self._handle_control(frame)
 
     def _take(self, nursery: trio.Nursery, data: bytes) -> bool:
-        """Handle received bytes.  Return False at their end, or at a chunk, which may have to wait for its consumer."""
+        """Handle received bytes.  Return False at their end, at a tunnel, or at a chunk, which may have to wait for its consumer."""
         if self._send_queue.is_full:
             raise FrameError("the peer does not read its replies")
-        frames = iter(self._frames.feed(data))
+        complete = self._frames.feed(data)
+        if not complete and self._frames.is_amid_oneway:
+            # On a slow link the sender's ping waits behind a long message, and silence would make it give up.
+            self._send_queue.send(_PONG)
+        frames = iter(complete)
         for frame in frames:
             if frame.kind in _OF_METHODS:
                 self._handle(frame, nursery)
@@ -189,13 +221,13 @@ class _Connection:
             else:
                 self._unhandled += (frame, *frames)
                 return False
-        return bool(data)
+        return bool(data) and self._tunnel is None
 
     def _handle_control(self, frame: Frame) -> None:
         if frame.kind == FrameKind.HELLO:
             self._handle_hello(frame)
         elif frame.kind == FrameKind.PING:
-            self._send_queue.send(encode_frame(FrameKind.PONG, 0, 0, bytes([formats.CLUSTER])))
+            self._send_queue.send(_PONG)
         elif frame.kind == FrameKind.CANCEL:
             if scope := self._calls.get(frame.call_id):
                 scope.cancel()
@@ -214,10 +246,10 @@ class _Connection:
             request = handler.method.decode_request(frame.payload)
         except _DECODE_ERRORS as error:
             raise FrameError(f"not a request of {handler.method.name}: {error}") from None
-        if not self._is_member and handler.method.kind in (MethodKind.ONEWAY, MethodKind.UPLOAD):
+        if not self._is_member and handler.method.kind in _OF_MEMBERS:
             raise FrameError(f"{handler.method.name} from a node that is not a member of this cluster")
         if handler.oneway is not None and frame.kind == ONEWAY:
-            handler.oneway(self._sender, request)
+            handler.oneway(self.sender, request)
         elif handler.handle is not None:
             self._call(handler, request, frame.call_id, nursery)
         elif handler.method.kind is MethodKind.DOWNLOAD:
@@ -225,6 +257,8 @@ class _Connection:
         elif handler.method.kind is MethodKind.UPLOAD:
             self._upload, chunks = trio.open_memory_channel[bytes](CHUNKS_IN_FLIGHT_MAX)
             nursery.start_soon(self._serve_upload, handler, request, chunks, frame.call_id)
+        elif handler.method.kind is MethodKind.TUNNEL:
+            self._tunnel = handler, request, frame.call_id
         else:
             raise FrameError(f"method {handler.method.name} does not take a frame of kind {frame.kind}")
 
@@ -236,8 +270,10 @@ class _Connection:
         if (refusal := self._server.refusal_of(hello)) is not None:
             self._refuse(0, refusal)
             raise _RefusedHello(refusal)
-        self._sender = hello.node_id
         self._is_member = bool(hello.cluster_id)
+        if self._is_member:
+            self._server.end_routes(hello)
+        self.sender, self.route = hello.node_id, hello.route
 
     def _call(self, handler: Handler, request: Any, call_id: int, nursery: trio.Nursery) -> None:
         if call_id in self._calls:
@@ -301,6 +337,25 @@ class _Connection:
         else:
             self._reply(handler, reply, call_id)
 
+    async def _serve_tunnel(self, handler: Handler, request: Any, call_id: int) -> None:
+        """Copy bytes both ways until either side ends."""
+        assert handler.tunnel is not None
+        try:
+            far_end = await handler.tunnel(request)
+        except Declined as error:
+            await self._server.refuse(self._stream, str(error))
+            return
+        self._server.tunnels += 1
+        try:
+            await self._stream.send_all(encode_frame(REPLY, 0, call_id, b""))
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_copy, self._stream, far_end, nursery.cancel_scope)
+                nursery.start_soon(_copy, far_end, self._stream, nursery.cancel_scope)
+        finally:
+            self._server.tunnels -= 1
+            with trio.CancelScope(shield=True):
+                await far_end.aclose()
+
     async def _handle_chunk(self, frame: Frame) -> None:
         if self._upload is None:
             return  # the consumer failed, and its error is on the way to the caller
@@ -325,3 +380,14 @@ class _Connection:
 
     def _refuse(self, call_id: int, message: str) -> None:
         self._send_queue.send(encode_frame(FrameKind.ERROR, UNTYPED_ERROR, call_id, _ENCODE(ErrorReply(message))))
+
+
+async def _copy(source: NodeStream, sink: NodeStream, tunnel: trio.CancelScope) -> None:
+    """Copy one direction of a tunnel, as fast as the sink takes the bytes.  Then end the tunnel."""
+    try:
+        while data := await source.receive_some():
+            await sink.send_all(data)
+            await trio.lowlevel.checkpoint()  # neither call waits while bytes keep coming
+    except (trio.BrokenResourceError, trio.ClosedResourceError):
+        pass  # the other side learns it when its connection is closed
+    tunnel.cancel()

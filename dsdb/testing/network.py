@@ -166,12 +166,13 @@ class Door:
 
 
 def _read_hello(peer: socket.socket) -> tuple[bytes, int]:
-    """Read from a peer up to its Hello.  Return the bytes and the node ID."""
+    """Read from a peer up to its Hello.  Return the bytes, and the ID of the node that connects, which on a detour is the relay."""
     data = b""
     while more := peer.recv(_READ_BYTES):
         data += more
         if len(data) >= len(RPC_MAGIC):
             frames = FrameReader().feed(data[len(RPC_MAGIC) :])
             if frames:
-                return data, msgspec.msgpack.decode(frames[0].payload, type=Hello).node_id
+                hello = msgspec.msgpack.decode(frames[0].payload, type=Hello)
+                return data, hello.via or hello.node_id
     return data, UNKNOWN

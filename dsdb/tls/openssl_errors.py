@@ -47,6 +47,8 @@ def describe(error: ssl.SSLError, *, host: str | None = None, is_open: bool = Fa
         if error.verify_code in _HOST_MISMATCH:
             return f"the other side's certificate does not name {host or 'its host'}"
         return f"the other side's certificate {_VERIFY.get(error.verify_code, f'is not accepted: {error.verify_message}')}"
+    if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError | ssl.SSLSyscallError):
+        return CLOSED
     reason = (error.reason or "").replace(" ", "_").upper()
     if is_open and reason == "RECORD_LAYER_FAILURE":  # newer versions of OpenSSL give no closer reason
         return _CHANGED

@@ -54,6 +54,29 @@ def test_drivers_commands_and_nodes_are_told_of_the_http_port(has_tls: bool, cer
             trio.run(joining.ask_to_join, network, peers_of, (server.address,), PATIENCE_S)
 
 
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_init_and_join_wait_behind_a_proxy_whose_node_starts(has_tls: bool, certs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Such a proxy accepts a connection, and closes it."""
+    network = TlsNetwork(NodeCredentials(certs)) if has_tls else TcpNetwork()
+    peers_of, accepted = partial(peers_of_stranger, network, SystemClock()), []
+
+    async def hang_up(scope: trio.CancelScope, stream: trio.SocketStream) -> None:
+        with contextlib.suppress(trio.BrokenResourceError):
+            accepted.append(await stream.receive_some())
+        if len(accepted) == 3:
+            scope.cancel()
+
+    async def call_until_the_third_try(call) -> None:
+        accepted.clear()
+        async with trio.open_nursery() as nursery:
+            (listener,) = await nursery.start(partial(trio.serve_tcp, partial(hang_up, nursery.cancel_scope), 0, host="127.0.0.1"))
+            raise AssertionError(await call([Address(*listener.socket.getsockname())], PATIENCE_S))
+
+    trio.run(call_until_the_third_try, partial(initialize, peers_of))
+    assert "closed the connection" in capsys.readouterr().err
+    trio.run(call_until_the_third_try, partial(joining.ask_to_join, network, peers_of))
+
+
 def test_both_sides_log_a_repeated_refusal_once(certs: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(joining, "JOIN_PAUSE_S", 0.0)
     strict, silent = (Address("127.0.0.1", port) for port in free_ports(2))

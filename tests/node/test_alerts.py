@@ -79,6 +79,22 @@ def test_nodes_that_fail_leave_ranges_short_of_replicas_and_then_without_a_quoru
 
 
 @pytest.mark.long
+def test_both_ends_report_a_broken_link_until_it_is_mended() -> None:
+    async def body(hosts: Hosts) -> None:
+        prometheus = Prometheus(await start(hosts, 3))
+        hosts.network.break_link("h1", "h2", "dropped")
+        await trio.sleep(5)
+        prometheus.scrape(minutes=2)
+        assert prometheus.firing("DsdbLinkBroken", *QUORUM) == {"DsdbLinkBroken": ["h1", "h2"]}
+        hosts.network.heal()
+        await trio.sleep(5)
+        prometheus.scrape(minutes=2)
+        assert prometheus.firing("DsdbLinkBroken") == {}
+
+    simulate(body)
+
+
+@pytest.mark.long
 def test_full_disks_cost_the_quorum_until_they_have_room() -> None:
     async def body(hosts: Hosts) -> None:
         nodes = await start(hosts, 3)

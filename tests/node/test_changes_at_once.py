@@ -12,6 +12,7 @@ from dsdb.sql.catalog import leases, node_lease
 from dsdb.sql.catalog.node_lease import NodeLease
 from dsdb.sql.execute.objects.graph import ObjectGraph
 from dsdb.sql.execute.schema.table_changes import table_change
+from dsdb.storage.keys import META_PREFIX
 from dsdb.store.replica.replica import Replica
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.test_advisory_locks import Background, state_of
@@ -66,7 +67,9 @@ def count_traffic(monkeypatch: pytest.MonkeyPatch, gateway: Host) -> Counter[str
     counts = Counter[str]()
 
     def note_command(_: Replica, command: object, *__: object) -> None:
-        counts["commands"] += type(command).__name__ in ("CommitCommand", "PrewriteCommand", "StageCommand")
+        # The addresses of ranges are written in the background, whenever a range gets a replica.
+        if not any(key.startswith(META_PREFIX) for key in getattr(command, "keys", ())):
+            counts["commands"] += type(command).__name__ in ("CommitCommand", "PrewriteCommand", "StageCommand")
 
     def note_request(peers: Peers, _: int, method, *__: object) -> None:
         counts[method.name] += peers is gateway.parts.peers

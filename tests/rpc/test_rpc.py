@@ -298,8 +298,7 @@ def test_a_call_fails_if_another_node_has_taken_over_the_address(caplog: pytest.
 )
 def test_bad_frames_end_only_their_connection(frames: bytes, said: str, caplog: pytest.LogCaptureFixture) -> None:
     async def body(server: Server, peers: Peers, cut: Callable[[], None]) -> None:
-        address = peers._address_of(NodeId(2))
-        assert address is not None
+        address = peers.dialer.resolve(NodeId(2))
         stream = await TcpNetwork().connect(address)
         async with stream:
             await stream.send_all(RPC_MAGIC + frames)

@@ -3,6 +3,8 @@
 Like TCP, a stream keeps the order of its bytes and loses none, unless the whole connection breaks.
 
     a ── send ─▶ queue (deliver at t + delay) ─▶ b.receive_some        blocked a→b: the bytes wait until it is healed or cut
+
+A broken link (`break_link`) also holds back the end of a connection, so the other side does not learn that it was given up.
 """
 
 import math
@@ -16,6 +18,8 @@ from tests.sim.simulated_time import event_heap
 
 SYN_RETRIES_S = (1, 2, 4, 8, 16, 32)
 """Pauses between the attempts of one connect, as in Linux."""
+BREAKS = ("dropped", "dropped one way", "stalled", "rejected")
+"""How a link breaks: it drops packets; a proxy on it accepts connections and passes nothing on; or a firewall resets and refuses them."""
 
 
 class SimNetwork:
@@ -27,6 +31,7 @@ class SimNetwork:
         self._listeners: dict[Address, SimListener] = {}
         self._pipes: list[Pipe] = []
         self._blocked: set[tuple[str, str]] = set()
+        self._breaks: dict[frozenset[str], str] = {}
         self._slow: dict[tuple[str, str], tuple[int, int]] = {}
         self._silent: dict[Address, str] = {}
         """Addresses of hosts without power.  Connects to them time out instead of being refused."""
@@ -42,6 +47,20 @@ class SimNetwork:
         """Hold back all data from one host to another."""
         self._blocked.add((source, target))
 
+    def break_link(self, source: str, target: str, how: str) -> None:
+        """Break the link between two hosts in one of the BREAKS, until `heal`."""
+        self._breaks[frozenset((source, target))] = how
+        if how == "rejected":
+            self.reset(source, target)
+            return
+        self.block(source, target)
+        if how != "dropped one way":
+            self.block(target, source)
+
+    def hides_ends(self, source: str, target: str) -> bool:
+        """Return whether a host does not learn that the other has closed a connection."""
+        return (source, target) in self._blocked and frozenset((source, target)) in self._breaks
+
     def slow(self, source: str, target: str, delay_ms: tuple[int, int]) -> None:
         """Change the delay from one host to another."""
         self._slow[source, target] = delay_ms
@@ -49,6 +68,7 @@ class SimNetwork:
     def heal(self) -> None:
         """End all partitions and slow links."""
         self._blocked.clear()
+        self._breaks.clear()
         self._slow.clear()
         for pipe in self._pipes:
             pipe.wake()
@@ -102,8 +122,11 @@ class SimNetwork:
         await trio.sleep(self.delay_s())
         for wait_s in SYN_RETRIES_S:
             listener = self._listeners.get(address)
-            if listener is None and address not in self._silent:
+            how = None if listener is None else self._breaks.get(frozenset((source, listener.owner)))
+            if (listener is None and address not in self._silent) or how == "rejected":
                 raise ConnectionRefusedError(111, "Connection refused")
+            if how == "stalled":
+                break
             if listener is not None and not self.is_blocked(source, listener.owner) and not self.is_blocked(listener.owner, source):
                 break
             await trio.sleep(wait_s)
@@ -137,11 +160,15 @@ class Pipe:
         self.lost_host: str | None = None
         """The end that has lost its power, if any.  No data arrives any more."""
         self._is_reset_next = False
+        self._is_unread = False
+        """The target has closed its end, and the source will learn of it when their link is mended."""
         self._changed = trio.Event()
 
     def put(self, data: bytes) -> None:
         if self._is_reset_next:
             self._network.break_connections(self.source, self.target)
+        if self._is_unread and not self._network.hides_ends(self.target, self.source):
+            self.break_off()
         if self._is_broken or self._is_ended:
             raise trio.BrokenResourceError("connection broken")
         if self.lost_host is not None:
@@ -162,6 +189,13 @@ class Pipe:
         self._network.forget(self)
         self.wake()
 
+    def stop_reading(self) -> None:
+        if self._network.hides_ends(self.target, self.source):
+            self._is_unread = True
+            self.wake()
+        else:
+            self.break_off()
+
     def lose(self, host: str) -> None:
         self.lost_host = host
         self._queue.clear()
@@ -174,7 +208,7 @@ class Pipe:
 
     async def get(self, max_bytes: int) -> bytes:
         while True:
-            if self._is_broken:
+            if self._is_broken or self._is_unread:
                 raise trio.BrokenResourceError("connection broken")
             if self._queue and not self._network.is_blocked(self.source, self.target):
                 if self._queue[0][0] <= event_heap().now:
@@ -182,7 +216,7 @@ class Pipe:
                     if len(data) > max_bytes:
                         self._queue.appendleft((at, data[max_bytes:]))
                     return data[:max_bytes]
-            elif self._is_ended and not self._queue:
+            elif self._is_ended and not self._queue and not self._network.hides_ends(self.source, self.target):
                 return b""
             self._changed = trio.Event()
             await self._changed.wait()
@@ -219,7 +253,7 @@ class SimStream(NodeStream):
             self._is_closed = True
             if self._out.lost_host != self._out.source:  # a host without power says nothing
                 self._out.end()
-                self._into.break_off()
+                self._into.stop_reading()
         await trio.lowlevel.checkpoint()
 
 

@@ -69,6 +69,10 @@ class Directory:
         """Return all nodes, by id."""
         return tuple(self._nodes[node_id] for node_id in sorted(self._nodes))
 
+    def node_ids(self) -> list[NodeId]:
+        """Return the ids of all nodes, ascending."""
+        return sorted(self._nodes)
+
     def get(self, node_id: NodeId) -> NodeEntry | None:
         """Return a node's entry."""
         return self._nodes.get(node_id)

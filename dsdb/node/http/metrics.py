@@ -72,6 +72,8 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "statement_errors": ("Errors that clients got", float(parts.sessions.outcomes.errors), True),
         "statement_conflicts": ("Errors 40001, 40P01 and 55P03 that clients got", float(parts.sessions.outcomes.conflicts), True),
         "nodes_known": ("Nodes in the directory", float(len(parts.directory.entries())), False),
+        "links_broken": ("Nodes that this one reaches only through a third", float(len(parts.peers.detours())), False),
+        "connections_relayed": ("Connections that this node relays between two others", float(parts.rpc.tunnels), False),
         **disk_space(parts.store_directory),
     }
     found["connections_refused"] = ("Connections refused for their certificates", float(parts.dispatcher.refused), True)

@@ -5,7 +5,8 @@
                               a success older than UNREACHABLE_S does not count: wait for the check to end
     event loop    run ─▶ request one timestamp from the oracle ─▶ None, or the reason of the failure
 
-The oracle answers only while the system range has a quorum and a lease, so one timestamp proves both.
+The oracle answers only while the system range has a quorum and a lease, so one timestamp proves both.  A node is not ready either
+while it cannot reach the leaseholder of another range, although other nodes do (`dsdb.node.cut_off`).
 
 Invariants:
 - One check runs at a time, and at most one per `CHECK_AGE_MAX_S`, however many probes arrive.  A healthy node checks only for probes.
@@ -15,6 +16,7 @@ Invariants:
 """
 
 import threading
+from collections.abc import Callable
 from typing import Protocol
 
 import trio
@@ -39,9 +41,10 @@ class Oracle(Protocol):
 
 
 class Readiness:
-    """Checks on demand whether the node can serve statements."""
+    """Checks on demand whether the node can serve statements.  cut_off: returns why it cannot serve a range that others serve."""
 
-    def __init__(self, oracle: Oracle, clock: Clock) -> None:
+    def __init__(self, oracle: Oracle, clock: Clock, cut_off: Callable[[], str | None] = lambda: None) -> None:
+        self._cut_off = cut_off
         self._oracle = oracle
         self._clock = clock
         self._token: trio.lowlevel.TrioToken | None = None
@@ -85,6 +88,8 @@ class Readiness:
     def problem(self) -> str | None:
         """Return why the node cannot serve, or None if it can.  Called from the HTTP thread; blocks about UNREACHABLE_S at most."""
         token, asked_at = self._token, self._clock.now()
+        if not self._is_stopping and (reason := self._cut_off()) is not None:
+            return self._refusal or reason
         if token is not None and not self._is_stopping and asked_at - self._checked_at > CHECK_AGE_MAX_S:
             try:
                 unanswered = self._wait_checked(token, asked_at)

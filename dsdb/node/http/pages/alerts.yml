@@ -8,6 +8,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "Ranges with three replicas are served elsewhere. A second lost node can stop them."
+      - alert: DsdbLinkBroken
+        expr: dsdb_links_broken > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} reaches another node only through a third"
+          description: "Its log names both. Mend the network: a lost relay can stop ranges."
       - alert: DsdbRangesWithoutQuorum
         expr: dsdb_ranges_without_quorum > 0
         for: 1m

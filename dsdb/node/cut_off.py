@@ -1,0 +1,102 @@
+"""Notices that this node cannot reach a leaseholder that other nodes do reach, not even by a detour.  It is then not ready.
+
+    no connection to node B for LOST_S ─▶ ask other replicas of B's ranges who leads them ─▶ B does: cut off, until there is a connection
+
+That happens if no node relays: several links are broken, or the other nodes run dsdb 0.4.
+
+Invariants:
+- A dead node or a lost quorum never counts, because clients would find no better node.  A replica names a leader only while that store asks
+  it for support, so it has forgotten a dead one before LOST_S is over.
+- While all connections stand, the watch sends nothing.
+
+Not here: ranges that this node has never looked up, and ranges with one replica, for which nobody else can speak.
+"""
+
+import logging
+from contextlib import suppress
+
+import trio
+
+from dsdb.env import Clock, beats
+from dsdb.flow.leaders import LEADERS, LeadersRequest
+from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.ids import NodeId
+from dsdb.ranges import RangeCache
+from dsdb.rpc import Peers, RpcError
+
+log = logging.getLogger("dsdb.node")
+
+LOST_S = 1.25
+"""Time without a connection after which a node is looked into: longer than a promise of support, and than the search for a detour."""
+LOOK_S = 0.5
+"""Time between two looks at the connections, and the time limit of a call."""
+ASK_PAUSE_PART, ASK_PAUSE_MAX_S = 0.1, 5.0
+"""Other nodes are asked again after this part of the time for which the node has been lost, because it is probably dead."""
+RANGES_MAX = 256
+"""Ranges that one round asks about.  The next round takes the following ones."""
+
+
+class CutOffWatch:
+    """Watches the connections of one node."""
+
+    def __init__(self, node_id: NodeId, peers: Peers, cache: RangeCache, clock: Clock) -> None:
+        self._node_id = node_id
+        self._peers = peers
+        self._cache = cache
+        self._clock = clock
+        self._found: tuple[NodeId, RangeDescriptor] | None = None
+        """A node that this one cannot reach, and a range that it leads."""
+        self._turn = 0
+        """Where in the cache the next round begins."""
+
+    def reason(self) -> str | None:
+        """Return why this node cannot serve a range that others serve, or None.  Other threads may call it."""
+        found = self._found
+        if found is None or self._peers.is_connected(found[0]):
+            return None
+        return f"it cannot reach node {found[0]}, which runs and leads range {found[1].range_id}: check the network between the two"
+
+    async def run(self) -> None:
+        """Watch until cancelled."""
+        asked_at = self._clock.now()
+        while True:
+            await beats.sleep_to_beat(LOOK_S)
+            lost = {node_id: lost_s for node_id, lost_s in self._peers.lost_nodes().items() if lost_s >= LOST_S}
+            if not lost:
+                self._found = None
+            elif self._found or self._clock.now() - asked_at >= min(min(lost.values()) * ASK_PAUSE_PART, ASK_PAUSE_MAX_S):
+                asked_at, before = self._clock.now(), self._found
+                self._found = await self._find(sorted(lost))
+                if before is None and (reason := self.reason()) is not None:
+                    log.warning("this node is not ready: %s", reason)
+
+    async def _find(self, lost: list[NodeId]) -> tuple[NodeId, RangeDescriptor] | None:
+        """Return one of the lost nodes and a range that it leads, if another replica says so."""
+        by_witness: dict[NodeId, list[RangeDescriptor]] = {}
+        for desc in self._next_ranges():
+            voters = [voter.node_id for voter in desc.voters]
+            if any(node_id in lost for node_id in voters):
+                for node_id in [node_id for node_id in voters if node_id != self._node_id]:
+                    self._peers.connect_nowait(node_id)  # perhaps nothing else has needed it lately
+                    if self._peers.is_connected(node_id):
+                        by_witness.setdefault(node_id, []).append(desc)
+        found: list[tuple[NodeId, RangeDescriptor]] = []
+
+        async def ask(witness: NodeId, ranges: list[RangeDescriptor]) -> None:
+            with suppress(RpcError):
+                request = LeadersRequest(tuple([desc.range_id for desc in ranges]))
+                reply = await self._peers.call(witness, LEADERS, request, timeout_s=LOOK_S)
+                leaders = [(desc.replica_on(store_id), desc) for desc, store_id in zip(ranges, reply.stores)]
+                found.extend([(leader.node_id, desc) for leader, desc in leaders if leader is not None and leader.node_id in lost])
+
+        async with trio.open_nursery() as nursery:
+            for witness, ranges in sorted(by_witness.items()):
+                nursery.start_soon(ask, witness, ranges)
+        return min(found, key=lambda each: each[1].range_id, default=None)
+
+    def _next_ranges(self) -> list[RangeDescriptor]:
+        """Return the range that was found last, and the next ones of the cache."""
+        entries = self._cache.entries()
+        begin = self._turn if self._turn < len(entries) else 0
+        self._turn = begin + RANGES_MAX
+        return ([] if self._found is None else [self._found[1]]) + [entry.desc for entry in entries[begin : self._turn]]

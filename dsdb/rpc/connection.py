@@ -1,0 +1,216 @@
+"""An open control connection to a node, with its calls, and the bulk connections that take the same route.
+
+    call, begin_call ──▶ frame ──▶ … ──▶ reader ──▶ wakes the task that waits for the reply
+
+Invariants:
+- Every call ends exactly once, on the connection that has sent it.  No call is sent again or moved to another connection.
+- A silent connection is pinged, also if it is idle, and is given up if it stays silent.  Silence is counted in sweeps, so a pause of this
+  node does not count against the peer.
+- Bulk connections end with their control connection, because only that one shows whether the route works.
+"""
+
+import logging
+from typing import Any
+
+import msgspec
+import trio
+
+from dsdb.env import NodeStream
+from dsdb.env.pending import Pending
+from dsdb.rpc.errors import CallFailed, FrameError, NotSent, ReplyLost, UnknownMethod
+from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, Frame, FrameKind, FrameReader, encode_frame
+from dsdb.rpc.method import Method, ReplyT, RequestT
+from dsdb.rpc.routes import Dialer, Route
+from dsdb.rpc.send_queue import SendQueue
+from dsdb.rpc.server import NO_METHOD, UNTYPED_ERROR, ErrorReply
+
+log = logging.getLogger("dsdb.rpc")
+
+SWEEP_INTERVAL_S = 0.25
+"""Interval at which overdue calls are ended, and so the precision of deadlines."""
+PING_SWEEPS, IDLE_PING_SWEEPS = 2, 3
+"""Silent sweeps after which a peer is pinged if it owes answers, and if it owes none."""
+PONG_SWEEPS = 7
+"""Further silent sweeps after which the connection is given up.  TCP would wait for minutes."""
+SEND_QUEUE_BYTES_MAX = 32 * 1024 * 1024
+"""One-way messages are dropped while more than this waits to be sent.  Raft sends them again."""
+IDLE_BULK_CONNECTIONS_MAX = 4
+"""Maximum number of idle bulk connections per peer."""
+
+_DECODE_ERROR = msgspec.msgpack.Decoder(ErrorReply).decode
+_PING = encode_frame(FrameKind.PING, 0, 0, b"")
+
+
+class _Call(Pending[ReplyT]):
+    """A call that was sent.  Cancelling the task that waits for it notifies the other node."""
+
+    __slots__ = ("call_id", "connection", "deadline", "method")
+
+    def __init__(self, connection: "Connection", call_id: int, method: Method[Any, ReplyT], deadline: float) -> None:
+        Pending.__init__(self)
+        self.connection, self.call_id, self.method, self.deadline = connection, call_id, method, deadline
+
+    def _abort(self, raise_cancel: object) -> trio.lowlevel.Abort:
+        self.connection.cancel(self)
+        return super()._abort(raise_cancel)
+
+
+class Connection:
+    """The connections on one route."""
+
+    def __init__(self, route: Route, stream: NodeStream, dialer: Dialer) -> None:
+        self.route = route
+        self._node_id = route.node_id
+        self._stream = stream
+        self._dialer = dialer
+        self._send_queue = SendQueue(stream, buffer_bytes_max=SEND_QUEUE_BYTES_MAX)
+        self._calls: dict[int, _Call[Any]] = {}
+        self._next_call_id = 1
+        self._scope = trio.CancelScope()
+        self._is_closed = False
+        self._was_heard = True
+        """The peer has sent something since the last sweep."""
+        self._silent_sweeps = 0
+        self._pinged_at: int | None = None
+        """The number of silent sweeps at the ping that is not answered yet."""
+        self._idle_bulk: list[tuple[NodeStream, FrameReader]] = []
+        self._busy_bulk: list[NodeStream] = []
+        self._opening_bulk = 0
+
+    async def run(self, frames: FrameReader) -> None:
+        """Process replies until the connection ends.  The caller then calls `end`."""
+        with self._scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._send_queue.run)
+                await self._read(frames)
+                nursery.cancel_scope.cancel()
+
+    def close(self) -> None:
+        """Let `run` return."""
+        self._scope.cancel()
+
+    async def end(self) -> None:
+        """Fail all calls, and close all connections.  The streams that use bulk connections fail and return them."""
+        self._is_closed = True
+        calls, self._calls = self._calls, {}
+        for call in calls.values():
+            call.reject(ReplyLost(f"the connection to node {self._node_id} broke before {call.method.name} was answered"))
+        idle, self._idle_bulk = self._idle_bulk, []
+        with trio.CancelScope(shield=True):
+            for stream in [self._stream, *self._busy_bulk, *[stream for stream, _ in idle]]:
+                await stream.aclose()
+
+    # ---- Calls and messages ----
+
+    def begin_call(self, method: Method[RequestT, ReplyT], request: RequestT, deadline: float) -> Pending[ReplyT]:
+        """Send a request, and return its reply to come.  Raises NotSent."""
+        if self._is_closed:
+            raise self._just_closed()
+        call_id = self._next_call_id
+        self._next_call_id = (call_id + 1) & 0xFFFFFFFF or 1
+        frame = encode_frame(REQUEST, method.number, call_id, method.encode(request))
+        call = self._calls[call_id] = _Call(self, call_id, method, deadline)
+        self._send_queue.send(frame)
+        return call
+
+    def cancel(self, call: _Call[Any]) -> None:
+        """Tell the peer that nobody waits for a call any more."""
+        del self._calls[call.call_id]
+        self._send_queue.send(encode_frame(FrameKind.CANCEL, call.method.number, call.call_id, b""))
+
+    def send_oneway(self, method: Method[Any, None], message: Any) -> bool:
+        """Send a message unless too much waits.  Return whether it was sent."""
+        if self._is_closed or self._send_queue.is_full:
+            return False
+        self._send_queue.send(encode_frame(ONEWAY, method.number, 0, method.encode(message)))
+        return True
+
+    async def _read(self, frames: FrameReader) -> None:
+        def take(data: bytes) -> bool:
+            self._was_heard = True
+            for frame in frames.feed(data):
+                self._handle(frame)
+            return bool(data)
+
+        try:
+            await self._stream.receive_each(take)
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            pass
+        except (FrameError, msgspec.DecodeError, msgspec.ValidationError) as error:
+            log.warning("closing the connection to node %d: %s", self._node_id, error)
+
+    def _handle(self, frame: Frame) -> None:
+        call = self._calls.pop(frame.call_id, None)
+        if call is None:
+            return  # a PONG, or the call was cancelled or timed out before the reply arrived
+        try:
+            if frame.kind == REPLY:
+                call.settle(call.method.decode_reply(frame.payload))
+            else:
+                call.reject(error_of(call.method, frame))
+        except (msgspec.DecodeError, RecursionError, ValueError) as error:
+            call.reject(ReplyLost(f"the answer of node {self._node_id} to {call.method.name} cannot be read: {error}"))
+
+    def _just_closed(self) -> NotSent:
+        return NotSent(f"the connection to node {self._node_id} has just closed")
+
+    # ---- Bulk connections ----
+
+    async def open_bulk(self) -> tuple[NodeStream, FrameReader]:
+        """Return a connection for one stream, which goes to `return_bulk` afterwards.  Raises CONNECT_ERRORS."""
+        self._opening_bulk += 1
+        try:
+            stream, frames = self._idle_bulk.pop() if self._idle_bulk else await self._dialer.open(self.route)
+        finally:
+            self._opening_bulk -= 1
+        if self._is_closed:
+            await stream.aclose()
+            raise self._just_closed()
+        self._busy_bulk.append(stream)
+        return stream, frames
+
+    async def return_bulk(self, stream: NodeStream, frames: FrameReader, *, is_clean: bool) -> None:
+        """Keep or close a bulk connection.  is_clean: its stream was read to the end."""
+        self._busy_bulk.remove(stream)
+        if is_clean and not self._is_closed and len(self._idle_bulk) < IDLE_BULK_CONNECTIONS_MAX:
+            self._idle_bulk.append((stream, frames))
+        else:
+            with trio.CancelScope(shield=True):
+                await stream.aclose()
+
+    # ---- Time ----
+
+    def sweep(self, now: float, *, is_replaced: bool) -> None:
+        """End overdue calls, and ping or close a silent connection.  is_replaced: new calls use another one, so close this when idle."""
+        if self._calls:
+            self._end_late_calls(now)
+        if self._was_heard:
+            self._was_heard, self._silent_sweeps, self._pinged_at = False, 0, None
+            return
+        self._silent_sweeps += 1
+        is_used = self._calls or self._busy_bulk or self._opening_bulk
+        if self._pinged_at is not None:
+            if self._silent_sweeps >= self._pinged_at + PONG_SWEEPS:
+                log.info("closing the connection to node %d, which does not answer", self._node_id)
+                self.close()
+        elif self._silent_sweeps >= (PING_SWEEPS if is_used else IDLE_PING_SWEEPS):
+            if is_replaced and not is_used:
+                self.close()
+            else:
+                self._pinged_at = self._silent_sweeps
+                self._send_queue.send(_PING)
+
+    def _end_late_calls(self, now: float) -> None:
+        for call_id in [call_id for call_id, call in self._calls.items() if call.deadline < now]:
+            call = self._calls.pop(call_id)
+            call.reject(ReplyLost(f"node {self._node_id} did not answer {call.method.name} in time"))
+            self._send_queue.send(encode_frame(FrameKind.CANCEL, call.method.number, call_id, b""))
+
+
+def error_of(method: Method[Any, Any], frame: Frame) -> Exception:
+    """Return the exception that an ERROR frame stands for."""
+    if frame.method_id == UNTYPED_ERROR or method.decode_error is None:
+        message = _DECODE_ERROR(frame.payload).message
+        return (UnknownMethod if message.startswith(NO_METHOD) else CallFailed)(message)
+    detail = method.decode_error(frame.payload)
+    return CallFailed(detail) if method.error_exception is None else method.error_exception(detail)
