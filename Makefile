@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives rewrites cliffs text-forms regress isolation applications figures bench everyday migrations crash damage chaos soak chain moving-site moves failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest packages model sim sim-many mutants differential scripts lives concurrent-lives rewrites cliffs text-forms regress isolation applications figures bench everyday migrations crash damage chaos links link-sim soak chain moving-site moves failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -165,6 +165,14 @@ bench-tpch: $(VENV)/.installed-bench
 failover: $(STAMP)
 	$(BIN)/python -m bench.failover $(if $(KILLS),--kills $(KILLS))
 
+# make links [NODES=3] [NETWORK=proxy] [TLS=1]: seconds without service after each link between real nodes breaks
+links: $(STAMP)
+	$(BIN)/python -m tests.faults.links $(if $(NODES),--nodes $(NODES)) $(if $(NETWORK),--network $(NETWORK)) $(if $(TLS),--tls)
+
+# make link-sim [MINUTES=5] [SEED=1]: the same in the simulator, with everything that crosses a link
+link-sim: $(STAMP)
+	$(BIN)/python -m tests.sim.link_sim --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
+
 # make sim [SEED=1] [SECONDS=20]: one seed of each simulator
 sim: $(STAMP)
 	$(BIN)/python -m tests.sim.raft_sim --seed $(or $(SEED),1) $(if $(SECONDS),--seconds $(SECONDS))
@@ -174,7 +182,7 @@ sim: $(STAMP)
 # make sim-many [MINUTES=5] [SEED=1]: seed after seed, so many minutes for each of these; it goes on after a failure
 SIMULATORS := raft_sim protocol_sim "protocol_sim --elastic" "protocol_sim --ingests" "protocol_sim --elastic --ingests" \
 	"protocol_sim --add retiring" "protocol_sim --add retiring,single" "protocol_sim --add lag" \
-	node_sim "node_sim --hosts 6" advisory_sim exclusion_sim migration_sim publication_sim
+	node_sim "node_sim --hosts 6" advisory_sim exclusion_sim link_sim migration_sim publication_sim
 sim-many: $(STAMP)
 	code=0; for simulator in $(SIMULATORS); do echo "== $$simulator"; \
 		$(BIN)/python -m tests.sim.$$simulator --search $(MINUTES) $(if $(SEED),--seed $(SEED)) || code=1; done; exit $$code

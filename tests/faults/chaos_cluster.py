@@ -79,7 +79,7 @@ class ChaosCluster:
         """Return the places of the nodes that are not retired.  Some may be down."""
         return [at for at in range(len(self.nodes)) if at not in self.gone]
 
-    def add(self) -> int:
+    def add(self, *own_options: str) -> int:
         """Start a new node.  Return its place.  Raises RuntimeError if it does not serve in time."""
         site = self.network.add_node()
         self._added += 1
@@ -96,7 +96,7 @@ class ChaosCluster:
             advertise=site.advertise,
             join=[self._reached[at] for at in self.present[-JOINED_MAX:]],
             launcher=(*site.launcher, *self._launcher),
-            options=(*options, *self._options),
+            options=(*options, *self._options, *own_options),
         )
         node.start(patience_s=START_S)
         self.network.name(number, node.node_id, node.address)

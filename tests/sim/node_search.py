@@ -168,7 +168,7 @@ class _SimulatedTime(logging.Formatter):
 def _options(kind: type[Run]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seed", type=int, default=1, help="the first one, of a search")
-    parser.add_argument("--search", type=float, metavar="MINUTES", help="run seed after seed for so long, and print the failing ones")
+    parser.add_argument("--search", "--minutes", type=float, metavar="MINUTES", help="run seed after seed, and print the failing ones")
     parser.add_argument("--verbose", action="store_true")
     adjustments = parser if kind.is_adjustable else argparse.ArgumentParser()
     adjustments.add_argument("--seconds", type=float, default=kind.usual_seconds)
