@@ -88,7 +88,7 @@ def test_a_list_from_psycopg_is_stored_unchanged(readers) -> None:
         ("SELECT $1::varchar(2), $2::char(2)[], $3::bit(2)", [("", "abc"), ("", "{abc}"), ("", "101")]),
         ("SELECT $1 = now(), $2 = current_date, $3 = localtime", [("timestamptz", "now"), ("date", "today"), ("time", "now")]),
         ("SELECT $1 = now(), $2 = current_date + 1, $3 = localtimestamp", [("", "now()"), ("", "tomorrow"), ("", "NOW")]),
-        ("SELECT $1::date = current_date, $1, $2::timetz = current_time", [("varchar", "today"), ("text", "now")]),
+        ("SELECT $1::date = current_date, date($1) = current_date, $1, $2::timetz = current_time", [("varchar", "today"), ("text", "now")]),
         ("SELECT lower($1::tstzrange) = now(), current_date = ANY($2)", [("", "[now,)"), ("", "{today}")]),
         ("SELECT $1::timestamp - current_date", [("", "yesterday 10:00")]),
         ("SELECT $1::time", [("", "today")]),
@@ -167,6 +167,16 @@ def test_a_word_of_the_clock_is_read_at_each_run_unless_a_definition_has_it_as_a
         assert connection.execute(query, ["now", "now"]).fetchall() == [(True, True, True)]
     connection.execute("RESET executor")
     assert connection.execute("SELECT count(DISTINCT fixed), count(DISTINCT fresh) FROM stamps").fetchone() == (1, 3)
+
+
+def test_copy_reads_the_words_of_the_clock(readers) -> None:
+    def work(reader: Reader) -> object:
+        reader.run("CREATE TABLE copied (d date, at timestamptz)")
+        with reader.connection.cursor().copy("COPY copied FROM STDIN") as copy:
+            copy.write("today\tnow\n2020-01-01\t\\N\n" * 200)
+        return reader.run("SELECT count(*) FROM copied WHERE d = current_date AND at = now()")
+
+    agree(readers, work)
 
 
 def test_what_released_versions_took_still_works(readers) -> None:

@@ -56,7 +56,7 @@ from dsdb.sql.bind.scalars.routines.references import bind_operator_function
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
-from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
+from dsdb.sql.bind.scalars.special_syntax import cast_to, setting, with_clock
 from dsdb.sql.bind.scalars.variadic import listed_arguments
 from dsdb.sql.bind.scalars.window_frames import bind_frame
 from dsdb.sql.bind.stored.notes import note_since
@@ -145,7 +145,7 @@ def is_windowed(node: exp.Expr) -> bool:
 def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
     name, position = node.name, position_of(node)
     if len(parts := dotted_name(node)) == 2 and (named := binder.context.find_type(parts)) is not None and named.ranges is not None:
-        return _bind_as_cast(node, list(map(binder.bind, node.expressions)), named)
+        return _bind_as_cast(node, list(map(binder.bind, node.expressions)), named, binder)
     found = resolve_function(node, binder, is_built_in)
     if isinstance(found, Resolved):
         if found.call.routine.aggregate is not None:
@@ -174,7 +174,7 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
         note_since(4)
         bound[0] = coerce(bound[0], NUMERIC, CastContext.ASSIGNMENT)
     target = None if name in BY_NAME else type_of_function(name, binder.context.find_type)
-    return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target)
+    return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target, binder)
 
 
 @rule(JsonCall)
@@ -234,7 +234,7 @@ def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Bin
     return case_of([(flag, schemas(True)), (negated(copy_of(flag)), schemas(False))], constant(None, array_of(NAME)), array_of(NAME))
 
 
-def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType) -> exp.Expr:
+def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType, binder: Binder) -> exp.Expr:
     """Bind a type's name as a function: date(x) is CAST(x AS date), and timestamp(day, time) is their sum."""
     types = [type_of(argument) for argument in arguments]
     if target.subtype is not None and (made := constructed(target, arguments)) is not None:
@@ -244,7 +244,7 @@ def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType) ->
         arguments = [make_call("+", [coerce(arguments[0], DATE), time], position_of(node))]
     elif len(types) != 1 or types[0].is_row or not (is_unknown(arguments[0]) or cast_context(types[0], target)):
         raise UndefinedFunctionError(f"function {node.this}({', '.join(map(str, types))}) does not exist", position=position_of(node))
-    return cast_to(arguments[0], target)
+    return cast_to(with_clock(arguments[0], target, binder), target)
 
 
 def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:

@@ -104,7 +104,8 @@ class _CopyFrom(ABC):
         row, skipped, lenient = self._statement.after + 1, 0, self._lenient
         async with aclosing(stream.batches()) as batches:  # type: ignore[type-var]
             async for batch in batches:
-                kept = await (lenient.convert(batch, row, skipped, execution) if lenient else self._converter.convert(batch, row))
+                now = execution.session.now
+                kept = await (lenient.convert(batch, row, skipped, execution) if lenient else self._converter.convert(batch, row, now))
                 yield _with_oids(kept, self._columns, execution)
                 row, skipped = row + batch.num_rows, skipped + batch.num_rows - kept.num_rows
                 progress.rows += kept.num_rows

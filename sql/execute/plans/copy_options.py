@@ -30,6 +30,7 @@ from dsdb.sql.parse.transfer.loads import DEFAULT_MARK, ValueOptions
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.text.plurals import counted
+from dsdb.sql.types.times.clock import read_by_clock
 
 NOTICES_MAX = 10_000
 """LOG_VERBOSITY verbose names so many rows.  The last notice counts all."""
@@ -87,7 +88,7 @@ class LenientConverter:
             is_kept = np.ones(batch.num_rows, np.bool_)
             is_kept[list(refused)] = False
             batch, marks = batch.filter(is_kept), [marked[is_kept] for marked in marks]
-        batch = await self._converter.convert(batch, first_row)
+        batch = await self._converter.convert(batch, first_row, execution.session.now)
         for at, (column, marked) in enumerate(zip(self._columns, marks)):
             if marked.any():
                 defaults = await Loading(column.default, execution).defaults(column.position, int(marked.sum()))
@@ -100,7 +101,8 @@ class LenientConverter:
         refused: dict[int, int] = {}
         for at, (column, converter) in enumerate(zip(self._columns, self._converter.columns)):
             for part in slices(range(batch.num_rows), 1):
-                values, wrong = converter.convert_valid(batch.column(at)[part.start : part.stop])
+                texts = batch.column(at)[part.start : part.stop]
+                values, wrong = read_by_clock(execution.session.now, converter.zone, converter.convert_valid, texts)
                 described = [ResultColumn("value", column.descriptor.type)]
                 for place, row in enumerate(rows_of_batch(pa.record_batch({"value": values}), described) if column.test else ()):
                     if not marks[at][part.start + place] and not _passes(column, row, execution):

@@ -64,7 +64,7 @@ class Load:
         async def batches() -> Batches:
             row = 1
             for batch in batches_of(found):
-                yield await converter.convert(batch, row)
+                yield await converter.convert(batch, row, execution.session.now)
                 row += batch.num_rows
 
         return await Loading(self, execution, are_new=are_new).write(batches(), is_many=found.num_rows > bulk_limits.BLOCK_ROWS_MIN)

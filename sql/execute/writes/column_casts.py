@@ -24,6 +24,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, arrow_type
 from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.times.clock import read_by_clock
 from dsdb.sql.types.times.time_zone import UTC
 from dsdb.sql.types.vector_arrays import from_lists
 from dsdb.storage.datum import Datum, Kind
@@ -82,7 +83,7 @@ class ColumnConverter:
             )
         self._convert: Callable[[Any], Any] = exact_cast(given, column.type, cast) if is_exact else cast
         self._is_parsed = given.is_unknown or (given.name in (TypeName.TEXT, TypeName.VARCHAR) and column.type.name is TypeName.CHAR)
-        self._zone = session_zone() or UTC
+        self.zone = session_zone() or UTC
 
     def convert(self, array: pa.Array, first_row: int) -> pa.Array:
         """Return the array in the column's Arrow type.  Raises SqlErrors that name the row."""
@@ -90,7 +91,7 @@ class ColumnConverter:
             return pa.nulls(len(array), self._arrow_type)
         found = cast_unchanged(array, self._given, self._column.type.base)
         if found is None and self._is_parsed and len(array) >= BULK_TEXTS_MIN:
-            found = parse_column(array, self._column.type.effective, self._zone, self._convert)
+            found = parse_column(array, self._column.type.effective, self.zone, self._convert)
         return self._one_by_one(array, first_row) if found is None else found
 
     def convert_valid(self, array: pa.Array) -> tuple[pa.Array, list[int]]:
@@ -161,10 +162,10 @@ class BatchConverter:
         self.columns = [ColumnConverter(type_, column, is_exact=is_exact) for type_, column in zip(given, columns)]
         self.schema = arrow_schema([ResultColumn(column.name, column.type) for column in columns])
 
-    async def convert(self, batch: pa.RecordBatch, first_row: int) -> pa.RecordBatch:
-        """Return a batch of `schema`.  Raises SqlErrors that name the row."""
+    async def convert(self, batch: pa.RecordBatch, first_row: int, now: int) -> pa.RecordBatch:
+        """Return a batch of `schema`.  now: the time for texts such as 'today'.  Raises SqlErrors that name the row."""
         arrays = []
         for converter, array in zip(self.columns, batch.columns):
-            arrays.append(converter.convert(array, first_row))
+            arrays.append(read_by_clock(now, converter.zone, converter.convert, array, first_row))
             await trio.lowlevel.checkpoint()
         return pa.RecordBatch.from_arrays(arrays, schema=self.schema) if arrays else batch.select([])

@@ -32,7 +32,7 @@ def read_by_clock(now: int, zone: TimeZone, read: Callable[..., T], *arguments: 
 def local_time(word: str) -> tuple[int, int]:
     """Return the local time of `read_by_clock`, and its offset from UTC.  Raises ClockWordError outside of it."""
     if (clock := _clock.get()) is None:
-        raise ClockWordError(f'"{word}" is supported only in a literal or a parameter', hint="Use now() or current_date.")
+        raise ClockWordError(f'"{word}" is not supported in the cast of a column or of a computed text', hint="Use now() or current_date.")
     now, zone = clock
     local = zone.to_local(now)
     return local, local - now
