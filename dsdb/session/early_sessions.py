@@ -39,6 +39,18 @@ class EarlySessionPort:
         """Run a statement."""
         return await (await self._ready()).run(session, statement, parameters, begin=begin)
 
+    async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
+        """Return the user's type that each oid stands for."""
+        return await (await self._ready()).find_types(session, oids)
+
+    async def convert(self, session: SessionState, given: Parameter, target: SqlType) -> Parameter:
+        """Convert a parameter as an assignment does."""
+        return await (await self._ready()).convert(session, given, target)
+
+    def now(self, session: SessionState) -> int:
+        """Return the value that now() would have in a statement of a session."""
+        return self._executor.now(session)
+
     def cursor_of(self, result: Result) -> Cursor:
         """Return a cursor over the rows of a result."""
         return self._executor.cursor_of(result)

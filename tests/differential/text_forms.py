@@ -61,6 +61,7 @@ SAMPLES = {
     "json": ('{"a": [1, 2.5e1, null]}', '"k\\u0041"', "false"), "jsonb": ('{"a": [1, 2.5e1, null]}', '"k\\u0041"', "12"),
     "inet": ("10.1.2.3/8", "::ff:1"), "cidr": ("10.1/16", "2001:db8::/32"),
     "macaddr": ("08:00:2b:01:02:03", "0800.2b01.02ff"), "macaddr8": ("08:00:2b:01:02:03:04:05", "08002b0102ff"),
+    "xid8": ("120", "7"), "pg_snapshot": ("10:20:12,15", "3:3:"), "txid_snapshot": ("10:20:12,15",),
     "tid": ("(1,2)", "(10,1)"), "pg_lsn": ("1/2F", "10/0"),
     "tsvector": ("a:1 b:2A,3", "'a b' k"), "tsquery": ("a & !b:*", "a <2> 'k s'"),
     "hstore": ("a=>1, b => null", '"a b"=>"k"'), "ltree": ("a.b1", "k"), "lquery": ("a.*{1,2}.k|s", "!a@"), "ltxtquery": ("a & !k1", "s*"),
@@ -74,6 +75,7 @@ SAMPLES = {
 }  # fmt: skip
 """Texts of each type.  Some break the constraint of their domain."""
 UNORDERED = frozenset({"not_large", "json", "lquery", "ltxtquery", "hstore", "tsquery", "tsvector", "regtype", "regclass"})
+UNORDERED |= {"pg_snapshot", "txid_snapshot"}
 """Types for which PostgreSQL has no `<`, or an arbitrary one."""
 NAMES = frozenset({"regtype", "regclass"})
 """Their texts are SQL, in which dsdb takes Unicode's blanks for blanks and folds all letters.  So they get only other digits."""
@@ -122,6 +124,8 @@ KNOWN = (
     Known("TIME ZONE|TimeZone|make_timestamptz", "", "dsdb", "PostgreSQL takes any characters for the name of a zone in POSIX's form"),
     Known("ltxtquery", "[^\0-\x7f]", "dsdb", "PostgreSQL drops the rest from a character beyond ASCII that is no letter"),
     Known("ltxtquery", "[\t\n\r]|[^\0-\x7f]", "PostgreSQL", "after a word, it takes no other blank than the space"),
+    Known("xid8", "", "dsdb", "PostgreSQL 15 ignores what follows the digits"),
+    Known("snapshot", "[ \t\n\r]", "dsdb", "PostgreSQL takes blanks before some of its numbers"),
     Known("tid", "", "dsdb", "PostgreSQL ignores what stands outside of the parentheses"),
     Known("interval", "[ \t\n\r]P|S[ \t\n\r]", "PostgreSQL", "it takes no blank around the form of ISO 8601"),
     Known("int2vector", "[\t\n\r]", "PostgreSQL", "after a number, it takes no other blank than the space"),

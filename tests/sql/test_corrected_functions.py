@@ -45,6 +45,8 @@ def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None
         ("(s ~* 's')::text", True),
         ("(tr ILIKE 'i')::text", True),
         ("(tr ~ 'i')::text", True),
+        ("(s::text[])[1]", True),
+        ("(ARRAY[s]::text[])[1]", False),
         ("substring(s FROM 1 FOR 3)", False),
         ("(s ILIKE 'i' OR s ~ 'i')::text", False),
         ("(tr LIKE 'i')::text", False),

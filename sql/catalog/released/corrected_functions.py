@@ -26,6 +26,8 @@ _CORRECTED_IN_5 = re.compile(r"regexp_|~\*(?<!~~\*)|\(\?[a-z]*i|\bsubstring\s*\(
 _MATCHES = re.compile(r"~|\b(?:I?LIKE|SIMILAR|RLIKE|REGEXP)\b", re.IGNORECASE)
 _COLLATED_MATCHES = re.compile(r"~\*|(?<!~)~(?!~)|\b(?:ILIKE|SIMILAR|RLIKE|REGEXP)\b", re.IGNORECASE)
 """The operators in which 96ead508 ignored the collation.  For CITEXT they are `_MATCHES`."""
+_READING = r'(?<!\w){}"?\)?(?:::| AS )(?:\w[\w ]*\[\]|tsvector|tsquery)'
+"""The casts of a column of text in which 96ead508 took other characters for blanks."""
 _FORMAT_OF_PATTERNS = 5
 
 
@@ -42,6 +44,8 @@ def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodi
     text = " ".join([*_texts(index), *bodies])
     types = [column.type for column in table.columns if re.search(rf"(?<!\w){re.escape(column.name)}(?!\w)", text)]
     if any((type_.element or type_).name is TypeName.CITEXT for type_ in types) and _MATCHES.search(text):
+        return True
+    if any(column.type.is_text and re.search(_READING.format(re.escape(column.name)), text, re.IGNORECASE) for column in table.columns):
         return True
     is_collated = (index.locale and index.locale.cases) or "COLLATE" in text.upper() or any(type_.named_collation for type_ in types)
     return bool(_CORRECTED_IN_5.search(text) or (is_collated and _COLLATED_MATCHES.search(text)))
