@@ -232,7 +232,10 @@ def test_a_new_partition_is_followed_without_a_refresh(pair: Pair) -> None:
     pair.source.execute(f"CREATE TABLE p2 (LIKE p INCLUDING ALL); INSERT INTO p2 VALUES (2); {attach}")
     pair.source.execute("INSERT INTO p VALUES (1), (3)")
     assert '"public.p2" is new in the publication' in pair.failure()
-    pair.here.execute(f"CREATE TABLE p2 (LIKE p INCLUDING ALL); {attach}")
+    pair.here.execute(f"CREATE TABLE p2 (LIKE p INCLUDING ALL); INSERT INTO p2 VALUES (2); {attach}")
+    pair.alter("ENABLE")
+    assert '"public.p2" is new in the publication' in pair.failure()  # a copy would add to its rows
+    pair.here.execute("DELETE FROM p2")
     pair.wait("state = 'following' AND tables = 2")
     pair.catch_up("p")
     pair.both("DROP TABLE p2; CREATE TABLE p2 PARTITION OF p DEFAULT")

@@ -12,6 +12,7 @@ Invariants:
 import itertools
 import logging
 import math
+from collections.abc import Sequence
 from contextlib import suppress
 
 import trio
@@ -121,16 +122,25 @@ class SubscriptionRun:
         async with self._publishers.connect(row.conninfo, row.name, replicates=False) as source:
             return await source.generated_columns(relation.oid) & own
 
-    async def _add_partition(self, relation: Relation, tables: list[SubscribedTable], target: Target) -> bool:
-        """Subscribe to a new table if it is a partition here, and tell whether it is.  The next attempt copies it."""
+    def _new_partition(self, relation: Relation, tables: Sequence[SubscribedTable]) -> TableDescriptor | None:
+        """Return the table for one that the source has added, if it is a further partition of a table whose partitions are subscribed."""
+        catalog, table, ids = self._services.catalogs.newest, self._table_named(relation), {each.table_id for each in tables}
+        if catalog is None or table is None or table.partition_of is None or any(each.source_oid == relation.oid for each in tables):
+            return None
+        above = [each.table_id for each in catalog.ancestors(table.table_id)]
+        is_new = ids.isdisjoint([table.table_id, *above]) and any(each.table_id in ids for each in catalog.family(above[-1]))
+        return table if is_new else None
+
+    async def _add_partition(self, relation: Relation, tables: Sequence[SubscribedTable], target: Target) -> bool:
+        """Subscribe to a `_new_partition` unless it has rows, and tell whether that was done.  The next attempt copies it."""
         await target.run("ROLLBACK")
         await self._services.catalogs.renew()
-        row, table = self._claim.row, self._table_named(relation)
-        if table is None or table.partition_of is None:
-            return False
-        if any(each.table_id == table.table_id or each.source_oid == relation.oid for each in tables):
+        row, table = self._claim.row, self._new_partition(relation, tables)
+        if table is None:
             return False
         await target.begin()
+        if await target.has_rows(table.table_id):
+            return False
         added = SubscribedTable(row.subscription_id, table.table_id, relation.oid, relation.schema, relation.name, needs_copy=True)
         await target.commit(target.origin.lsn, [added])
         log.info("subscription %s adds the new partition %s.%s", row.name, relation.schema, relation.name)

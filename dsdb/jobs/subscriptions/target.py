@@ -24,6 +24,7 @@ from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, InputStream, in
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Execution, Services
 from dsdb.sql.execute.plans.replicated_changes import ChangeWriter, RowChange
+from dsdb.sql.execute.schema.table_changes.table_change import has_rows
 from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
@@ -94,6 +95,18 @@ class Target:
             found.append(execution.catalog)
 
         await self._step(table_ids, find)
+        return found[-1]
+
+    async def has_rows(self, table_id: int) -> bool:
+        """Tell whether a table that stores its rows itself has any."""
+        found: list[bool] = []
+
+        async def find(execution: Execution) -> None:
+            table = execution.catalog.table_by_id(table_id)
+            assert table is not None, "the step has found it"
+            found.append(await has_rows(table, execution))
+
+        await self._step([table_id], find)
         return found[-1]
 
     async def truncate(self, table_ids: Sequence[int], *, restarts_identity: bool) -> None:

@@ -21,8 +21,8 @@ STEPS: dict[str, Kind] = {}
 SWITCHES: dict[str, Kind] = {}
 OF_SERVERS = ("latin1", "tls")
 """Traits that apply before there is a database."""
-WITHOUT_WAY_BACK = ("generated_key", "incomparable")
-"""Traits that are rare, because the life ends at its first switch."""
+RARE = ("generated_key", "incomparable", "slow_copy")
+"""The first two leave no way back, so the life ends at its first switch.  The last one takes long."""
 MONTH = 100_000
 """Ids in one partition."""
 
@@ -37,7 +37,7 @@ trait, step, switching = _into(TRAITS), _into(STEPS), _into(SWITCHES)
 def plan_of(seed: int) -> list[str]:
     """Return some traits, and then steps before each of one to three switches."""
     rng = random.Random(seed)
-    shares = dict.fromkeys(OF_SERVERS, 0.2) | dict.fromkeys(TRAITS, 0.3) | dict.fromkeys(WITHOUT_WAY_BACK, 0.05) | {"partitions": 0.6}
+    shares = dict.fromkeys(OF_SERVERS, 0.2) | dict.fromkeys(TRAITS, 0.3) | dict.fromkeys(RARE, 0.05) | {"partitions": 0.6}
     plan = [name for name, share in shares.items() if rng.random() < share]
     for _ in range(rng.choice([1, 2, 2, 3])):
         plan += [*rng.choices(list(STEPS), k=rng.randint(1, 4)), rng.choice(["switch", *SWITCHES])]
@@ -191,6 +191,16 @@ def timeouts(life: Life) -> None:
     since = {"statement_timeout": 0, "idle_in_transaction_session_timeout": 0, "idle_session_timeout": 14, "transaction_timeout": 17}
     names = [name for name, version in since.items() if life.version >= version]
     life.deploy("; ".join(f"ALTER DATABASE {life.name} SET {name} = '3s'" for name in names), role="NONE")
+
+
+@trait
+def slow_copy(life: Life) -> None:
+    """dsdb takes longer for this table than `timeouts` allow, and its rows do not fit into the buffers of a connection."""
+    life.deploy("""
+        CREATE FUNCTION slowly() RETURNS bool LANGUAGE plpgsql
+            AS $$BEGIN PERFORM pg_sleep(0.2) WHERE version() LIKE '%dsdb%'; RETURN true; END$$;
+        CREATE TABLE blobs (id int PRIMARY KEY, body text CHECK (slowly()));
+        INSERT INTO blobs SELECT n, repeat('x', 1000000) FROM generate_series(1, 50) n""")
 
 
 @trait

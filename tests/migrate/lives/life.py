@@ -128,7 +128,7 @@ class Life:
             self.deploy(found[1], role="NONE")
         elif found := re.search(r"--skip ('.*?')", step):
             self._options += ["--skip", *shlex.split(found[1])]
-        elif tables := re.findall(r"--copy-again ('.*?'|[\w.]*\w)", step):
+        elif tables := re.findall(r"--copy-again (?!TABLE)('.*?'|[\w.]*\w)", step):
             self.migrate(*[word for table in tables for word in ("--copy-again", *shlex.split(table))])
         elif "same DDL" in step and self.owed:
             self.pay()
