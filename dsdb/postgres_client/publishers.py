@@ -84,6 +84,16 @@ class PostgresPublisher:
         )
         return [(schema or "", name or "") for schema, name in rows]
 
+    async def published_partitions(self, publication: str) -> list[tuple[int, str, str]]:
+        """Return the oid, the schema and the name of each logged partition that a publication has under its own name."""
+        rows = await self._query(
+            "SELECT c.oid, n.nspname, c.relname FROM pg_catalog.pg_publication_tables t "
+            "JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname "
+            "JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename "
+            f"WHERE t.pubname = {_text(publication)} AND c.relispartition AND c.relpersistence = 'p' ORDER BY 1"
+        )
+        return [(int(oid or 0), schema or "", name or "") for oid, schema, name in rows]
+
     async def publications(self) -> list[str]:
         """Return the names of its publications."""
         return [name or "" for [name] in await self._query("SELECT pubname FROM pg_catalog.pg_publication")]

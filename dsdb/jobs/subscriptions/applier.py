@@ -16,7 +16,7 @@ from typing import Protocol, TypeAlias, assert_never
 import msgspec
 import trio
 
-from dsdb.jobs.subscriptions.relations import Relations
+from dsdb.jobs.subscriptions.relations import Relations, UnknownTableError
 from dsdb.jobs.subscriptions.target import Target
 from dsdb.postgres_client import pgoutput
 from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable
@@ -92,6 +92,9 @@ class Applier:
     ) -> None:
         self._stream, self._target, self._now_us, self._computed = stream, target, now_us, computed
         self._relations = Relations(tables, target.subscription.refreshed_lsn)
+        self.tables = tables
+        self.wanted: pgoutput.Relation | None = None
+        """A table that it lacks.  It stops between two transactions then, as it would at a change of that table."""
         self._open: _Transaction | None = None
         self._waiting: list[_Transaction] = []
         self._waiting_bytes = 0
@@ -111,6 +114,9 @@ class Applier:
                 await self._take(pgoutput.decode(data), len(data) + MESSAGE_BYTES)
             if messages:
                 self.sent_us, self.received_us = pgoutput.sent_at(messages[-1]), self._now_us()
+            if (wanted := self.wanted) is not None and self._open is None:
+                await self._commit_waiting()
+                raise UnknownTableError(wanted)
             if self._waiting_bytes >= BATCH_BYTES or not self._wait_s():
                 await self._commit_waiting()
         await self._commit_waiting()

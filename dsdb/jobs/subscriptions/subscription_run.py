@@ -241,6 +241,16 @@ class SubscriptionRun:
             with trio.fail_after(SAMPLE_WAIT_S):
                 names = [f"{quoted_name(schema)}.{quoted_name(name)}" for schema, name in await source.unpublished(course.name)]
             self._unpublished = tuple([name for name in names if name not in course.left_out][:UNPUBLISHED_MAX])
+            await self._look_for_new_partitions(source, course.name)
+
+    async def _look_for_new_partitions(self, source: PostgresPublisher, publication: str) -> None:
+        """Have a new partition added before its first change.  One that was attached with its rows may never have any."""
+        with trio.fail_after(SAMPLE_WAIT_S):
+            published = await source.published_partitions(publication)
+        if (applier := self._applier) is not None:
+            known = {each.source_oid for each in applier.tables}
+            new = [Relation(oid, schema, name, (), ()) for oid, schema, name in published if oid not in known]
+            applier.wanted = next((each for each in new if self._new_partition(each, applier.tables) is not None), None)
 
     async def _report(self) -> None:
         """Write what the views show.  That also finds out whether the run has ended."""
