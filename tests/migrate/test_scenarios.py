@@ -1,5 +1,6 @@
-"""Short runs of `make chain` and `make moving-site`."""
+"""Short runs of `make chain`, `make moving-site` and `make moves`."""
 
+import contextlib
 import subprocess
 import sys
 from pathlib import Path
@@ -9,6 +10,8 @@ import pytest
 from tests.differential.postgres import NoPostgresError, find_programs
 from tests.migrate.chain import run_chain
 from tests.migrate.databases import PATIENCE_S
+from tests.migrate.lives.kinds import live
+from tests.migrate.lives.servers import NEWER_VARIABLE, Servers, find_newer
 
 pytestmark = pytest.mark.long
 
@@ -30,3 +33,17 @@ def test_a_django_site_moves_in_and_back_without_losing_a_write() -> None:
     command = [sys.executable, "-m", "tests.migrate.moving_site", "--nodes=1", "--seconds=0", "--think=0.6", "--pause-limit=120"]
     done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, timeout=3 * PATIENCE_S, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_a_move_goes_through_deploys_partitions_and_changed_roles() -> None:
+    plan = "partitions odd_settings next_month loaded_month add_random_column change_roles switch old_month"
+    with contextlib.closing(Servers()) as servers:
+        live(servers, find_programs(), 1, plan.split(), pause_limit_s=120, say=print)
+
+
+def test_a_move_from_postgres_18_has_generated_columns_forced_policies_and_made_roles() -> None:
+    if (programs := find_newer()) is None:
+        pytest.skip(f"{NEWER_VARIABLE} names no PostgreSQL 18")
+    plan = "generated forced_policy made_roles timeouts add_generated_column switch"
+    with contextlib.closing(Servers()) as servers:
+        live(servers, programs, 1, plan.split(), pause_limit_s=120, say=print)

@@ -268,6 +268,20 @@ def next_month(life: Life) -> None:
 
 
 @step
+def loaded_month(life: Life) -> None:
+    """A table is filled, and then attached.  No change of it follows, and only dsdb's subscription can notice it."""
+    name, first = _fresh(life, "public.events"), -MONTH * (len(life.still_tables) + 1)
+    if "public.events" not in life.tables:
+        return
+    life.deploy(f"CREATE TABLE {name} (LIKE events INCLUDING ALL)")
+    life.at_leader(f"INSERT INTO {name} (id) VALUES ({first})")
+    life.deploy(f"ALTER TABLE events ATTACH PARTITION {name} FOR VALUES FROM ({first}) TO ({first + MONTH})")
+    life.still_tables.append(name)
+    if not life.dsdb_leads:
+        life.wait_equal("after a full table was attached", [name])
+
+
+@step
 def old_month(life: Life) -> None:
     """Cron empties a partition, or takes it out."""
     if "public.events" not in life.tables:

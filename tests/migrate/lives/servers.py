@@ -21,6 +21,8 @@ def find_newer(*, installs: bool = False) -> Path | None:
     """Return the folder of the programs of PostgreSQL 18.  installs: get it from conda-forge, if there is micromamba."""
     if folder := os.environ.get(NEWER_VARIABLE):
         return Path(folder)
+    if _INSTALLED.exists() and _INSTALLED.lstat().st_uid != os.geteuid():
+        return None  # another user's programs
     if installs and not (_INSTALLED / "bin/initdb").exists() and shutil.which("micromamba"):
         command = ["micromamba", "create", "--yes", "--quiet", "--prefix", _INSTALLED, "--channel", "conda-forge", "postgresql=18"]
         subprocess.run(command, timeout=INSTALL_S, check=False)
