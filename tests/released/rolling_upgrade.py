@@ -62,6 +62,7 @@ MIGRATION = (
 )
 """A transaction with locks and a notification.  It must not wait for the end of an upgrade."""
 NEWEST_DEFINITIONS = (
+    "CREATE PUBLICATION {}_roots WITH (truncate_as_delete)",
     "CREATE TABLE {}.days (day DATE DEFAULT ('now'::text)::date)",
     "CREATE VIEW {}.bytewise AS SELECT 'B' ~<~ 'a' AS is_less",
     "CREATE TABLE {}.ids (id XID8)",
