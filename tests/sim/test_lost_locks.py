@@ -85,6 +85,26 @@ def test_a_lock_guards_plain_reads_under_read_committed():
     on_cluster(scenario)
 
 
+def test_a_function_outside_a_block_runs_again_after_it_has_lost_its_lock():
+    book = """
+        CREATE FUNCTION book(pause float) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+            PERFORM FROM rooms WHERE id = 1 FOR UPDATE;
+            IF NOT EXISTS (SELECT FROM guests) THEN PERFORM pg_sleep(pause); INSERT INTO guests VALUES (1); END IF;
+        END $$"""
+
+    async def scenario(cluster: SlowCluster) -> None:
+        first, second = cluster.session(2), cluster.session(3)
+        await first.execute("CREATE TABLE rooms (id int PRIMARY KEY)", "CREATE TABLE guests (room int)", "INSERT INTO rooms VALUES (1)")
+        await first.execute(book)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(first.execute, "SET isolation_mode = postgres", "SELECT book(2)")
+            await lose_locks(cluster)
+            await second.execute("SET isolation_mode = postgres", "SELECT book(0)")
+        assert await first.execute("SELECT count(*) FROM guests") == [(1,)]
+
+    on_cluster(scenario)
+
+
 def test_a_holder_whose_node_was_cut_off_fails():
     async def scenario(cluster: SlowCluster) -> None:
         await cluster.wait_replicated()

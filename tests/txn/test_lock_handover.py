@@ -203,7 +203,7 @@ def test_writers_of_hot_rows_neither_conflict_nor_wait_for_stale_locks_while_lea
 
 
 @pytest.mark.parametrize("way", ["skipped", "released", "kept"])
-@pytest.mark.parametrize("end", ["commit", "rollback"])
+@pytest.mark.parametrize("end", ["commit", pytest.param("rollback", marks=pytest.mark.long)])
 def test_no_lock_stays_behind_a_split_after_more_keys_than_the_gateway_notes(way, end):
     async def body(cluster, _counts):
         many = [KEYS[0] + number.to_bytes(2) for number in range(PASSED_KEYS_MAX + 1)]

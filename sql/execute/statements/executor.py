@@ -383,6 +383,8 @@ async def _commit_writes(execution: Execution) -> None:
         await _hold_catalog_again(execution)
     locks, execution.is_committing = execution.session.locks, True
     while True:
+        if execution.txn.relies_on_locks:
+            await execution.txn.confirm_locks()
         catalog = execution.leased
         deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
         try:
