@@ -192,7 +192,8 @@ class PostgresPublisher:
 def _table_of(rows: Sequence[Sequence[str | None]]) -> PublishedTable:
     """Combine the rows of one table, one for each publication and column."""
     oid, _, schema, name, kind = [value or "" for value in rows[0][:5]]
-    groups = groupby(rows, lambda row: row[1])
+    # PostgreSQL 13 lists a partition twice if a publication names both it and its root.
+    groups = groupby(dict.fromkeys(map(tuple, rows)), lambda row: row[1])
     lists = {tuple([(row[6], int(row[7] or 0), int(row[8] or 0)) for row in group if row[6]]) for _, group in groups}
     if len(lists) > 1:
         raise FeatureNotSupportedError(f'cannot use different column lists for table "{schema}.{name}" in different publications')

@@ -18,6 +18,7 @@ from dsdb.cli.migrate.schema import dump_schema, find_pg_dump
 from dsdb.cli.migrate.servers import MigrationError, Server
 from dsdb.cli.migrate.values import find_violations
 from dsdb.postgres_client.connections import connect
+from dsdb.postgres_client.publishers import _table_of
 from dsdb.testing import Server as Node
 from tests.differential.postgres import NoPostgresError, PostgresServer
 from tests.migrate.databases import LOGICAL, new_database, run
@@ -171,3 +172,8 @@ def test_the_grants_of_one_membership_are_joined(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(Server, "rows", lambda *_: [(group, "ann", True, grant) for group, grant in rows])
     expected = {("team", "ann"): ("ADMIN OPTION",), ("vault", "ann"): ("ADMIN OPTION", "INHERIT FALSE")}
     assert definitions.memberships(Server("", is_dsdb=False)) == expected
+
+
+def test_a_partition_that_postgres_13_lists_twice_has_its_columns_once() -> None:
+    rows = [["7", "p", "public", "leaf", "r", None, name, "23", "-1", None] for name in ("id", "id", "n", "n")]
+    assert _table_of(rows).columns == (("id", 23, -1), ("n", 23, -1))

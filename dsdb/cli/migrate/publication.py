@@ -51,9 +51,9 @@ class Publication:
             self._create(is_via_root=False)
 
     def _to_list(self, wanted: set[str], roots: dict[str, set[str]], listed: Collection[str]) -> set[str]:
-        whole = {root for root, leaves in roots.items() if leaves <= wanted}
+        whole = [root for root, leaves in roots.items() if leaves <= wanted]
         if not self._publisher.is_dsdb:
-            return wanted | whole  # a partition that is also listed by itself stays published after DETACH
+            return wanted.union(whole)  # a partition that is also listed by itself stays published after DETACH
         if not self._is_via_root():
             return wanted
         kept = {root: leaves for root, leaves in _leaves(self._publisher).items() if root in listed and leaves & wanted}

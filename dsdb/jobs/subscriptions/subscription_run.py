@@ -236,7 +236,7 @@ class SubscriptionRun:
     async def _look_for_new_tables(self, source: PostgresPublisher) -> None:
         """Note the tables that a migration misses.  Other subscriptions may well want only some tables."""
         row, catalog = self._claim.row, self._services.catalogs.newest
-        course = course_of(catalog and catalog.database_by_id(row.database_id))
+        course = course_of(None if catalog is None else catalog.database_by_id(row.database_id))
         if course is not None and course.name == row.name:
             with trio.fail_after(SAMPLE_WAIT_S):
                 names = [f"{quoted_name(schema)}.{quoted_name(name)}" for schema, name in await source.unpublished(course.name)]
