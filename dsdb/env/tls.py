@@ -246,7 +246,7 @@ async def _shake_hands(transport: NodeStream, channel: TlsChannel) -> None:
         if not (received := await transport.receive_some()):
             # A peer that distrusts sends an alert first.  This one has stopped, or is a proxy whose node does not run yet.
             raise trio.BrokenResourceError(CLOSED)
-        channel.feed(received)
+        channel.feed(bytes(received))
 
 
 __all__ = ["Network", "TlsNetwork", "TlsStream", "UntrustedError", "accept_tls", "linger"]
