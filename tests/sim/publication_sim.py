@@ -151,12 +151,14 @@ class PublicationSimulation(Simulation):
         resuming = self.resuming
         while True:
             await trio.sleep(0.2)
+            # Debezium repeats its first transaction, so it must get past that one in a single run.
+            least = 0 if resuming.committed else max(BATCH_ROWS)
             if not resuming.committed:
-                resuming.changes.clear()  # Debezium repeats its first transaction
+                resuming.changes.clear()
             with trio.move_on_after(SILENCE_S) as scope, suppress(OSError, trio.BrokenResourceError):
                 resuming.on_message = lambda: setattr(scope, "deadline", trio.current_time() + SILENCE_S)
                 try:
-                    await resuming.follow(self.chance.randint(1, 300))
+                    await resuming.follow(least + self.chance.randint(1, 300))
                     self.model.events["stops within a transaction"] += 1
                 except RefusedError as error:
                     if error.args[0] not in EXPECTED:
