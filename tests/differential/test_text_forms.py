@@ -91,6 +91,7 @@ def test_a_list_from_psycopg_is_stored_unchanged(readers) -> None:
         ("SELECT $1::date = current_date, date($1) = current_date, $1, $2::timetz = current_time", [("varchar", "today"), ("text", "now")]),
         ("SELECT lower($1::tstzrange) = now(), current_date = ANY($2)", [("", "[now,)"), ("", "{today}")]),
         ("SELECT $1::timestamp - current_date", [("", "yesterday 10:00")]),
+        ("SELECT $1::word", [("", "longer")]),
         ("SELECT $1::time", [("", "today")]),
     ],
 )

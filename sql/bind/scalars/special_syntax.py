@@ -103,18 +103,19 @@ def _array_as(node: exp.Expr, element: SqlType, binder: Binder) -> exp.Expr:
     return array_of_items(items, position_of(node), lambda item: cast_to(item, wanted))
 
 
-def _read_items(text: exp.Expr, target: SqlType) -> exp.Expr:
-    """Read an array of a domain's base type.  Unlike a cast, this does not cut an item that is too long."""
-    return coerce(cast_to(text, target.plain), target, CastContext.ASSIGNMENT)
+def _read_uncut(text: exp.Expr, target: SqlType) -> exp.Expr:
+    """Read a domain's base type, or an array of it.  Unlike a cast, this does not cut a text that is too long."""
+    return coerce(text if is_unknown(text) else cast_to(text, target.plain), target, CastContext.ASSIGNMENT)
 
 
 def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
     """Convert a bound node as CAST does."""
     source = type_of(operand)
+    is_open_parameter = is_unknown(operand) and PARAMETER.is_on(operand) and not is_literal(operand)
     if target.base != target:
-        is_read_by_domain = target.domain is None and (source.is_text or source.is_unknown)
-        return to_domain(operand, target, _read_items if is_read_by_domain else cast_to)
-    if is_unknown(operand) and PARAMETER.is_on(operand) and not is_literal(operand):
+        is_read_by_domain = is_open_parameter or (target.domain is None and (source.is_text or source.is_unknown))
+        return to_domain(operand, target, _read_uncut if is_read_by_domain else cast_to)
+    if is_open_parameter:
         item = target.element or target
         if item.length is None or not (item.is_text or item.is_bits):
             return coerce(operand, target, CastContext.EXPLICIT)

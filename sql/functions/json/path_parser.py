@@ -21,11 +21,14 @@ from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.times.time_zone import TimeZone
 
 _DIGITS = r"[0-9](?:_?[0-9])*"
+_LETTER = r"A-Za-z_\x01-\x08\x0e-\x1f\x7f-\U0010ffff"
+"""The characters that are no signs, digits or blanks."""
 _TOKEN = re.compile(
     r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<based>0[xX][0-9a-fA-F](?:_?[0-9a-fA-F])*|0[oO][0-7](?:_?[0-7])*|0[bB][01](?:_?[01])*)'
     rf"|(?P<number>(?:(?:0|[1-9](?:_?[0-9])*)(?:\.(?:{_DIGITS})?)?|\.{_DIGITS})(?:[eE][+-]?{_DIGITS})?)"
-    r'|(?P<variable>\$(?:[\w\x80-\U0010ffff]+|"(?:[^"\\]|\\.)*"))'
-    r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])|(?P<word>[A-Za-z_\x80-\U0010ffff][\w\x80-\U0010ffff]*))",
+    rf'|(?P<variable>\$(?:[0-9{_LETTER}]+|"(?:[^"\\]|\\.)*"))'
+    r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])"
+    rf"|(?P<word>[{_LETTER}][0-9{_LETTER}]*))",
     re.DOTALL | re.ASCII,
 )
 _ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|u\{([0-9a-fA-F]{1,6})\}|(.))", re.DOTALL)
