@@ -2,6 +2,8 @@
 
 import msgspec
 
+from dsdb.kv.requests import NODE_COMMIT_BYTES_MAX
+
 
 class TxnLimits(msgspec.Struct, frozen=True, kw_only=True):
     """Limits for each transaction of a node.  Raises ValueError for values below 1."""
@@ -13,6 +15,8 @@ class TxnLimits(msgspec.Struct, frozen=True, kw_only=True):
     transaction_bytes_max: int = 16 * 1024**3
     """Keys and values that one transaction may write.  Its intents take disk space on each replica, and twice that for a while afterwards.
     """
+    node_commit_bytes_max: int = NODE_COMMIT_BYTES_MAX
+    """A transaction that writes more is never committed by one request to a node (rule 51)."""
 
     def __post_init__(self) -> None:
         for name in self.__struct_fields__:

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
-from dsdb.kv.requests import NODE_COMMIT_BYTES_MAX, NODE_COMMIT_ITEMS_MAX
+from dsdb.kv.requests import NODE_COMMIT_ITEMS_MAX
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import (
@@ -430,8 +430,8 @@ class KvTransaction(TxnReads, eq=False):
     def _node_commit(self) -> NodeCommit | None:
         """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""
         buffer, services, snapshot = self._buffer, self._services, self._snapshot
-        is_small = len(buffer.by_key) <= NODE_COMMIT_ITEMS_MAX and buffer.size_bytes <= NODE_COMMIT_BYTES_MAX and not self._sender.room
-        groups = self._sender.router.cached_groups(sorted(buffer.by_key)) if is_small else None
+        is_small = len(buffer.by_key) <= NODE_COMMIT_ITEMS_MAX and buffer.size_bytes <= services.limits.node_commit_bytes_max
+        groups = self._sender.router.cached_groups(sorted(buffer.by_key)) if is_small and not self._sender.room else None
         if not groups or (first := groups[0][0]).leaseholder is None or any(entry.leaseholder != first.leaseholder for entry, _ in groups):
             return None
         if self._weak is not None:

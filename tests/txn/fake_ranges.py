@@ -64,6 +64,7 @@ from dsdb.ranges import Router
 from dsdb.rpc import Peers
 from dsdb.storage.keys import KEY_MAX, SYSTEM_END, Span, key_after, point_span
 from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
+from dsdb.txn.limits import TxnLimits
 
 NODE, STORE = NodeId(1), StoreId(1)
 TRIES = 30
@@ -592,5 +593,6 @@ class Gateway:
             cleaner=self.cleaner,
             heartbeats=LockHeartbeats(self.router, oracle),
             counters=self.counters,
+            limits=TxnLimits(node_commit_bytes_max=1),  # these ranges behave as if each had a node of its own
         )
         self.janitor = Janitor(cluster, self.router, oracle, self.resolver, self.cleaner, self.counters)
