@@ -166,7 +166,7 @@ class KeepLocksRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     last_key: bytes = b""
     """As in `UnlockRequest`."""
     keys: tuple[bytes, ...] = ()
-    """Asks whether the attempts still have locks on these keys, of which `last_key` is the highest (rule 58)."""
+    """Asks whether the attempts still have locks on these keys, of which `last_key` is the highest (rule 59)."""
 
 
 class KeepLocksReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

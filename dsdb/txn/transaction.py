@@ -134,7 +134,7 @@ class KvTransaction(TxnReads, eq=False):
         self.relies_on_locks = True
 
     async def confirm_locks(self) -> None:
-        """Check that the locks of queries were not lost to others (rule 58).  Raises PortError."""
+        """Check that the locks of queries were not lost to others (rule 59).  Raises PortError."""
         if self._query_locks is not None and self._query_locks.may_be_lost(self.attempt):
             try:
                 await self._query_locks.confirm(self.attempt, self._snapshot.ts, self._weak, is_large=self._own_locks().is_large)

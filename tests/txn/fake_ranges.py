@@ -75,7 +75,7 @@ class Clock:
         return trio.current_time()
 
     def wall_ms(self) -> int:
-        return int(trio.current_time() * 1000)
+        return int(trio.current_time() * 1000) if trio.lowlevel.in_trio_run() else 0
 
 
 class Oracle:

@@ -1,4 +1,4 @@
-"""The row locks that a transaction's queries have taken, on which its client may rely until the commit (rule 58).
+"""The row locks that a transaction's queries have taken, on which its client may rely until the commit (rule 59).
 
     COMMIT ─ the locks are old enough to be lost ─▶ ask the leaseholders ─ one is gone ─┬─ a row has changed: RowTakenError
                                                                                         ├─ READ COMMITTED: replay, under new locks

@@ -90,8 +90,7 @@ def _options(parser: Parser) -> dict[str, str]:
         if option in options:
             raise repeated_option()
         parser.take("=")
-        truth = parser.take_one("TRUE", "FALSE")
-        truth = truth or ("true" if parser.peek() in (",", ")") else None)
+        truth = "TRUE" if parser.peek() in (",", ")") else parser.take_one("TRUE", "FALSE")
         options[option] = truth or (str(parser.integer()) if parser.peek().isdecimal() else parser.string())
     parser.expect(")")
     return options
