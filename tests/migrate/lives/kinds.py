@@ -197,10 +197,8 @@ def timeouts(life: Life) -> None:
 def slow_copy(life: Life) -> None:
     """dsdb takes longer for this table than `timeouts` allow, and its rows do not fit into the buffers of a connection."""
     life.deploy("""
-        CREATE FUNCTION slowly() RETURNS bool LANGUAGE plpgsql
-            AS $$BEGIN PERFORM pg_sleep(0.2) WHERE version() LIKE '%dsdb%'; RETURN true; END$$;
-        CREATE TABLE blobs (id int PRIMARY KEY, body text CHECK (slowly()));
-        INSERT INTO blobs SELECT n, repeat('x', 1000000) FROM generate_series(1, 50) n""")
+        CREATE TABLE blobs (id int PRIMARY KEY, body text CHECK (md5(repeat(body, 8)) <> ''));
+        INSERT INTO blobs SELECT n, repeat('x', 1000000) FROM generate_series(1, 200) n""")
 
 
 @trait
