@@ -68,9 +68,12 @@ def attach_other_layout(draw: Draw) -> Iterator[str]:
 
 @kind(2)
 def refer_to_partitioned(draw: Draw) -> Iterator[str]:
-    parent, child = draw.name(draw.relation("p")), draw.new_name()
+    """Remove referenced rows.  The child does not stay, because PostgreSQL gives it a further constraint for each partition."""
+    parent, child = draw.name(draw.relation("p")), "referring"
     yield f"CREATE TABLE {child} (id int PRIMARY KEY REFERENCES {parent}{draw.maybe(' ON DELETE CASCADE', 0.3)})"
     yield f"INSERT INTO {child} SELECT id FROM {parent} WHERE id % 2 = 0"
+    yield draw.one(f"DELETE FROM {parent} WHERE id < 3", f"UPDATE {parent} SET id = id - 1000 WHERE id = 2")
+    yield f"DROP TABLE IF EXISTS {child}"
 
 
 @kind()
