@@ -132,6 +132,13 @@ def with_columns(node: exp.Expr, values: Mapping[str, exp.Expr]) -> exp.Expr:
     return rewritten(node, lambda part: copy_of(values[part.name]) if isinstance(part, exp.Column) and part.name in values else None)
 
 
+def running_for(query: Query, columns: Sequence[exp.Expr]) -> Query:
+    """Return a query that runs again for each outer row that has some columns (`Select.runs_for`)."""
+    if isinstance(query, Select):
+        return dataclasses.replace(query, runs_for=tuple(columns))
+    return dataclasses.replace(query, left=running_for(query.left, columns))
+
+
 def written_order(select: Select) -> tuple[exp.Expr, ...]:
     """Return ORDER BY with expressions in place of the names of outputs."""
     outputs = dict(select.outputs)

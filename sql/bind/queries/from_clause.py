@@ -13,6 +13,7 @@ Not here: WHERE (`select`), how the filters of a table are run (`dsdb.sql.plan`)
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import msgspec
 from sqlglot import exp
@@ -25,8 +26,8 @@ from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relati
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
-from dsdb.sql.bind.relational import CteReference, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes
-from dsdb.sql.bind.rewriting import column_names, is_effect
+from dsdb.sql.bind.relational import CteReference, Derived, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes
+from dsdb.sql.bind.rewriting import column_names, has_volatile, is_effect, running_for
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.collations import present_locale
@@ -160,17 +161,13 @@ def _bind_operand(state: QueryState, node: exp.Expr, before: FromItem, environme
     match node:
         case exp.Lateral():
             refuse_clauses(node, "this", "alias", "ordinality", "view", "outer", "cross_apply")
-            lateral = environment.inside(scope_of(before, environment))
-            inner = node.this
-            if isinstance(inner, exp.Subquery):
-                return _with_alias(_bind_derived(state, inner, lateral), node)
-            return bind_table_function(state, node, lateral)
+            return _bind_lateral(state, node, before, environment)
         case exp.Table() if is_change_function(node):
             item = bind_changes(state, node)
         case exp.Table() if isinstance(node.this, exp.Func) and (named := named_table(node)) is not None:
             item = _bind_table(state, named, environment)
         case exp.Table() if isinstance(node.this, exp.Func) or node.args.get("rows_from"):
-            item = bind_table_function(state, node, environment.inside(scope_of(before, environment)))
+            item = _bind_lateral(state, node, before, environment)
         case exp.Table():
             item = _bind_table(state, node, environment)
         case exp.Subquery() if _is_join(node.this):
@@ -357,6 +354,20 @@ def _check_catalog_table(table: TableDescriptor, access: Access | None) -> None:
 
 def _schema_of(state: QueryState, table: TableDescriptor) -> str:
     return virtual_schema(table) if is_virtual(table) else schema_name(state.catalog, table)
+
+
+def _bind_lateral(state: QueryState, node: exp.Expr, before: FromItem, environment: Environment) -> FromItem:
+    """Bind a LATERAL sub-query, or a function."""
+    scope = scope_of(before, environment)
+    if isinstance(node.this, exp.Subquery):
+        item = _with_alias(_bind_derived(state, node.this, environment.inside(scope)), node)
+    else:
+        item = bind_table_function(state, node, environment.inside(scope))
+    if scope.named and isinstance(item.tree, Derived) and has_volatile(item.tree):
+        # Binding may have dropped a name, as the argument of an inlined function.  The item still runs for each row.
+        named = [column_node(name, each.type, nullable=True) for name, each in scope.named.items()]
+        item.tree = replace(item.tree, query=running_for(item.tree.query, named))
+    return item
 
 
 def _bind_derived(state: QueryState, node: exp.Subquery, environment: Environment) -> FromItem:

@@ -281,6 +281,8 @@ class QueryScope:
         """Common table expressions that its sub-queries can use (`state.Cte`)."""
         self.engine_names = {column.engine_name for relation in relations for column in relation.columns}
         self.engine_names.update(column.engine_name for column in visible)
+        self.named: dict[str, RelationColumn] = {}
+        """Its columns that names have meant so far, by engine name."""
         self.aggregates: dict[str, exp.Expr] = {}
         """Aggregates of this query that stand in its sub-queries, by the engine name that replaces them there (`outer_aggregates`)."""
         self.clause_without_aggregates: str | None = "FROM"
@@ -306,6 +308,7 @@ class QueryScope:
         for scope in self.outwards():
             found = scope._find(parts, position)
             if found is not None:
+                scope.named[found.engine_name] = found
                 return found
         for relation in (relation for scope in self.outwards() for relation in scope.relations):
             if relation.is_scalar and parts == (relation.alias,):

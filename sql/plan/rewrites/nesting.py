@@ -9,6 +9,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import column, column_of, conjunction, conjuncts_of
 from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.relational import (
+    CommonTable,
     CteReference,
     Derived,
     Join,
@@ -71,8 +72,13 @@ def inline_common_tables(node: Relational, context: Context) -> Relational:
                 inlined[cte.name] = transformed(cte.query, expanded)
             elif cte.is_materialized is False and are_apart and may_copy(query := transformed(cte.query, expanded), context):
                 inlined |= {cte.name: query} if uses[cte.name] * len(relations_in(query)) <= COPIED_NODES_MAX else {}
-    kept = tuple([cte for cte in node.ctes if cte.name not in inlined])
-    return transformed(replace(node, ctes=kept), expanded) if inlined else node
+    # The engine would obey NOT MATERIALIZED, and draw for each use.
+    kept = tuple([_materialised(cte) if cte.name in context.materialised else cte for cte in node.ctes if cte.name not in inlined])
+    return node if kept == node.ctes else transformed(replace(node, ctes=kept), expanded)
+
+
+def _materialised(cte: CommonTable) -> CommonTable:
+    return cte if cte.is_materialized or cte.recursion else replace(cte, is_materialized=True)
 
 
 def join_compared_rows(node: Relational, context: Context) -> Relational:

@@ -6,14 +6,10 @@ The planner runs a sub-query again for each outer row only if it names a column 
 an unused output or a condition that is always true.  So the names are noted first, in a clause that no rule touches (`Select.runs_for`).
 """
 
-from dataclasses import replace
-
-from sqlglot import exp
-
 from dsdb.sql.bind.bound import column_for
 from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
-from dsdb.sql.bind.relational import Query, Relational, Select
-from dsdb.sql.bind.rewriting import column_names, columns_in, free_columns, nodes_in, transformed
+from dsdb.sql.bind.relational import Query, Relational
+from dsdb.sql.bind.rewriting import column_names, columns_in, free_columns, nodes_in, running_for, transformed
 from dsdb.sql.plan.rewrites.context import Context
 
 
@@ -26,10 +22,6 @@ def note_outer_rows(tree: Query, context: Context) -> Query:
         # An aggregate of an outer query reads rows that its sub-queries cannot see.
         names -= column_names([each for each in nodes_in(node) if is_key_aggregate(each, names)])
         found = columns_in([node])
-        return _running_for(node, tuple([column_for(name, found[name]) for name in sorted(names)]))
+        return running_for(node, [column_for(name, found[name]) for name in sorted(names)])
 
     return transformed(tree, noted)
-
-
-def _running_for(query: Query, columns: tuple[exp.Expr, ...]) -> Query:
-    return replace(query, runs_for=columns) if isinstance(query, Select) else replace(query, left=_running_for(query.left, columns))
