@@ -55,6 +55,8 @@ def statements() -> list[str]:
         "CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false)",
         "CREATE SEQUENCE counter",
         "CREATE TABLE stored (r text)",
+        "CREATE FUNCTION drawn(i int) RETURNS text LANGUAGE sql AS 'SELECT random()::text'",
+        "CREATE TABLE changed AS SELECT n AS id, n % 3 AS g, '' AS r FROM generate_series(1, 12) n",
         "CREATE FUNCTION counted(i int) RETURNS int LANGUAGE plpgsql AS $$BEGIN PERFORM nextval('counter'); RETURN i; END$$",
     ]
     columns = ", ".join(f"e{at} {type_}" for at, (type_, _, _) in enumerate(SPELLED))
@@ -167,10 +169,14 @@ _SEEMINGLY_CORRELATED = (
     "SELECT {draw} AS r FROM few i LEFT JOIN few j ON j.id = {outer} WHERE i.id = 1",
     "SELECT {outer} AS m, {draw} AS r UNION ALL SELECT 0, 'none' WHERE false",
     "SELECT * FROM (VALUES ({outer}, {draw})) v(m, r)",
+    "SELECT {draw} AS r WHERE EXISTS (SELECT {outer} FROM few)",
+    "SELECT drawn({outer}) AS r",
+    "SELECT coalesce('', {outer}::text) || {draw} AS r",
     "WITH unused AS (SELECT {outer}) SELECT {draw} AS r",
 )
 """Nothing needs their outer column.  PostgreSQL still runs them for each row if they are LATERAL."""
 _LATERAL = ("{rows}, LATERAL ({inner}) l", "{rows} LEFT JOIN LATERAL ({inner}) l ON true", "{rows} JOIN LATERAL ({inner}) l ON r <> ''")
+_CALLED = ("{rows}, unnest(ARRAY[o.g || random()::text]) r", "{rows}, concat(o.g, random()) r")
 _SHARING = (
     "WITH c AS ({}) SELECT r FROM c UNION ALL SELECT r FROM c",
     "WITH c AS NOT MATERIALIZED ({}) SELECT r FROM c INTERSECT SELECT r FROM c",
@@ -181,11 +187,19 @@ _SHARING = (
     "SELECT r FROM ({}) q GROUP BY r",
     "SELECT first_value(r) OVER (PARTITION BY r) AS r FROM ({}) q",
 )
+_CHANGES = (
+    "UPDATE changed o SET r = ({})",
+    "UPDATE changed c SET r = l.r FROM changed o, LATERAL ({}) l WHERE c.id = o.id",
+    "MERGE INTO changed c USING few o ON c.id = o.id WHEN MATCHED THEN UPDATE SET r = ({})",
+)
 _COUNTS = "SELECT count(*) AS n, count(DISTINCT r) AS v FROM"
 
 
 def draws(rng: random.Random) -> Case:
     """Count the different values that a query draws."""
+    if rng.random() < 0.1:
+        inner = rng.choice(_CORRELATED).format(draw=rng.choice(_DRAWS), outer="o.g")
+        return Case(rng.choice(_CHANGES).format(inner), ("UPDATE changed SET r = ''",), f"{_COUNTS} changed")
     table = _table(rng)
     rows = rng.choice(
         ("few o", f"(SELECT id, g FROM {table} WHERE id % {SIZES[table] // 18} < 2) o", "generate_series(1, 9) id, abs(id % 2) g")
@@ -194,7 +208,7 @@ def draws(rng: random.Random) -> Case:
     rows = rows if rows.endswith(" o") else f"(SELECT * FROM {rows}) o"
     if (chance := rng.random()) < 0.6:
         inner = _layered(rng, rng.choice(rng.choice((_CORRELATED, _SEEMINGLY_CORRELATED))).format(**parts), _PASSING[:1], 1)
-        query = f"SELECT r FROM {rng.choice(_LATERAL).format(rows=rows, inner=inner)}"
+        query = f"SELECT r FROM {rng.choice((*_LATERAL * 4, *_CALLED)).format(rows=rows, inner=inner)}"
     elif chance < 0.9:
         query = f"SELECT ({rng.choice(_CORRELATED).format(**parts)}) AS r FROM {rows} OFFSET 0"
         query = f"SELECT * FROM ({query}) q"

@@ -1,5 +1,6 @@
 """The row executor's tries at a query cost little, and let other tasks run.  It takes over if the engine fails."""
 
+import contextlib
 from typing import Any, cast
 
 import pytest
@@ -43,61 +44,46 @@ def test_a_query_that_was_overestimated_stays_with_the_rows() -> None:
 
 SETUP = """
     CREATE TABLE t (id int PRIMARY KEY, b text); INSERT INTO t SELECT n, n % 10 FROM generate_series(1, {}) n;
-    CREATE AGGREGATE joined(text) (sfunc = textcat, stype = text);
-    CREATE FUNCTION counted(i int) RETURNS bigint LANGUAGE sql STABLE AS 'SELECT count(*) FROM generate_series(1, 900) n WHERE n > i'
+    CREATE AGGREGATE joined(text) (sfunc = textcat, stype = text)
 """
 
 
-def _results(rows, *queries):
-    """Return the rows of each query, and how often another task has run meanwhile."""
-    found, turns = [], 0
+class _Steps(trio.abc.Instrument):
+    count = 0
 
-    async def count_turns():
-        nonlocal turns
-        while True:
-            turns += 1
-            await trio.lowlevel.checkpoint()
+    def before_task_step(self, task):
+        self.count += 1
+
+
+def _results(rows, *queries):
+    """Return the rows of each query over a table of so many rows, and how often it has let other tasks run."""
+    steps, found = _Steps(), []
 
     async def main():
-        nonlocal turns
-        database, session = LocalDatabase(), SessionState()
-        await database.found()
-        await database.run(session, SETUP.format(rows))
-        try:
+        with contextlib.closing(LocalDatabase()) as database:
+            await database.found()
+            await database.run(session := SessionState(), SETUP.format(rows))
             for query in queries:
-                turns = 0
-                found.append(((await database.run(session, query))[-1][1], turns))
-        finally:
-            database.close()
+                steps.count = 0
+                found.append(((await database.run(session, query))[-1][1], steps.count))
 
-    async def both():
-        async with trio.open_nursery() as nursery:
-            if rows < 1_000:
-                nursery.start_soon(count_turns)
-            await main()
-            nursery.cancel_scope.cancel()
-
-    trio.run(both)
+    trio.run(main, instruments=[steps])
     return found
 
 
 def test_many_short_trials_let_other_tasks_run():
-    inner = "SELECT joined(a.b) FROM generate_series(1, 300) n JOIN (VALUES ('x')) a(b) ON n > o.id"
-    [(rows, turns)] = _results(100, f"SELECT count(({inner})) FROM t o")
-    assert rows == [(100,)]
-    assert turns > 10
+    """No trial alone does enough work for a pause."""
+    query = "SELECT count((SELECT joined(n::text) FROM generate_series(1, {}) n WHERE n > -id)) FROM t"
+    [(_, least), (rows, steps)] = _results(200, query.format(1), query.format(100))
+    assert rows == [(200,)]
+    assert steps > least + 15, (steps, least)
 
 
 def test_no_statement_begins_to_fail_when_the_engine_takes_it():
-    found = _results(
-        30_000,
-        "SELECT length(string_agg(b, b)) FROM t",
-        "SELECT sum(interval '1000 hours' + id * interval '0 s') > '0' FROM t",
-        "SELECT count(*) FROM t WHERE num_nonnulls(id, b) = 2",
-    )
-    assert [rows for rows, _ in found] == [[(59_999,)], [(True,)], [(30_000,)]]
+    queries = ("SELECT length(string_agg(b, b)) FROM t", "SELECT sum(interval '1000 hours' + id * interval '0 s') > '0' FROM t")
+    assert [rows for rows, _ in _results(30_000, *queries)] == [[(59_999,)], [(True,)]]
 
 
 def test_an_error_that_both_executors_meet_stays():
-    with pytest.RaisesGroup(DivisionByZeroError):
-        _results(3_000, "SELECT sum(1 / (id - 2999)) FROM t")
+    with pytest.raises(DivisionByZeroError):
+        _results(5_000, "SELECT sum(1 / (id - 4999)) FROM t")

@@ -40,6 +40,20 @@ count
 40
 SELECT 1
 
+CREATE FUNCTION drawn(i int) RETURNS float8 LANGUAGE sql AS 'SELECT random()'; SELECT count(DISTINCT r) FROM j, drawn(g) r;
+---
+CREATE FUNCTION
+count
+40
+SELECT 1
+
+# A query of WITH draws once for all its uses.
+WITH c AS NOT MATERIALIZED (SELECT random() FROM j) SELECT count(*) FROM (TABLE c INTERSECT TABLE c) q;
+---
+count
+40
+SELECT 1
+
 # A condition sees only the rows that EXCEPT leaves, in the spelling of the left side.
 SELECT * FROM (SELECT 4 AS k EXCEPT SELECT -1) q WHERE sqrt(k) > 0;
 ---
