@@ -73,8 +73,8 @@ def _results(rows, *queries):
 
 def test_many_short_trials_let_other_tasks_run():
     """No trial alone does enough work for a pause."""
-    query = "SELECT count((SELECT joined(n::text) FROM generate_series(1, {}) n WHERE n > -id)) FROM t"
-    [(_, least), (rows, steps)] = _results(200, query.format(1), query.format(100))
+    query = "SELECT count((SELECT joined(n::text) FROM generate_series(1, {}) n WHERE n + 0 = id)) FROM t"
+    [(_, least), (rows, steps)] = _results(200, query.format(1), query.format(500))
     assert rows == [(200,)]
     assert steps > least + 15, (steps, least)
 
