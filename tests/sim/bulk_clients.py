@@ -59,7 +59,7 @@ def write_few_rows_as_blocks(hooks: Hooks, events: Counter[str], chance: random.
     for name, rows in limits.items():
         hooks.wrap(bulk_limits, name, lambda _, rows=rows: rows)
     lower_limits(hooks, chance)
-    ChangeEvents(hooks, events, {}, lambda: True)
+    ChangeEvents(hooks, events, {})
 
 
 def split_bins(chance: random.Random) -> str:
