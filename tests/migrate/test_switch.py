@@ -109,6 +109,7 @@ ROLES = """
         has_function_privilege(oid, 'f(int)', 'EXECUTE'), has_schema_privilege(oid, 'public', 'CREATE'),
         has_database_privilege(oid, current_database(), 'CREATE'), (SELECT rolconfig FROM pg_roles r WHERE r.oid = a.oid))
     FROM pg_authid a WHERE rolname IN ('crew', 'bob', 'cy', 'Di "D"', 'eve')
+    UNION ALL SELECT '', pg_get_userbyid(datdba)::text FROM pg_database WHERE datname = current_database()
     UNION ALL SELECT defaclobjtype::text, defaclacl::text FROM pg_default_acl ORDER BY 1"""
 
 
@@ -133,7 +134,7 @@ def test_roles_and_rights_are_carried_in_both_directions(move: Move) -> None:
         REVOKE SELECT ON notes FROM bob; GRANT SELECT (body) ON notes TO bob; GRANT INSERT ON notes TO crew WITH GRANT OPTION;
         REVOKE EXECUTE ON FUNCTION f FROM PUBLIC; GRANT USAGE ON SEQUENCE notes_id_seq TO "Di ""D"""; GRANT CREATE ON SCHEMA public TO bob;
         GRANT CREATE ON DATABASE {move.name} TO crew; ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO crew;
-        SET ROLE crew; GRANT INSERT ON notes TO bob''',
+        ALTER DATABASE {move.name} OWNER TO bob; SET ROLE crew; GRANT INSERT ON notes TO bob''',
     )
     said = move.migrate("--switch", PATIENT)
     assert "password of bob" in said

@@ -270,6 +270,7 @@ def give_up(migration: Migration, *, is_forced: bool) -> None:
     if migration.has_begun:
         migration.forget()
         click.echo(f"The database {migration.database} stays in dsdb, read-only. Drop it before you begin again.")
+        click.echo("Drop its roles too, or they keep their present passwords and rights in the next migration.")
 
 
 def _remove_fence(server: Server) -> None:

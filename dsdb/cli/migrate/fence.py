@@ -217,11 +217,10 @@ class Fence:
     def _stop_writers(self, deadline: float) -> None:
         """End the sessions, and add the triggers that `prepare` could not."""
         self._end_sessions(deadline)
-        for table in self._unguarded:
-            # Writers would queue behind a statement that still waits for its lock after the deadline.
-            self._server.rows(f"SET statement_timeout = {_left_ms(deadline)}")
-            self._server.rows(_trigger(table))
         if self._unguarded:
+            # One statement, so that one time limit covers all.  Writers would queue behind one that waits for a lock after the deadline.
+            self._server.rows(f"SET statement_timeout = {_left_ms(deadline)}")
+            self._server.rows("DO " + quoted_text(f"BEGIN {'; '.join(map(_trigger, self._unguarded))}; END"))
             self._server.rows("SET statement_timeout = 0")
             self._end_sessions(deadline)
 

@@ -71,6 +71,7 @@ def facts_of(server: Server, database: str) -> Facts:
     facts = [
         *(fact for role in roles if not role["rolname"].startswith("pg_") for fact in _of_role(role, (hashes or {}).get(role["rolname"]))),
         *_of_memberships(server),
+        *_of_database(server, database),
         *_of_settings(server, database),
         *(fact for row in lists for fact in _of_rights(*row)),
     ]
@@ -103,6 +104,13 @@ def _of_memberships(server: Server) -> Iterator[Fact]:
             named, who = quoted_name(group), quoted_name(member)
             give = f"GRANT {named} TO {who}{' WITH ' if options else ''}{', '.join(options)}"
             yield Fact(Kind.MEMBERSHIP, f"membership of {who} in {named}", (member, group), give, f"REVOKE {named} FROM {who}")
+
+
+def _of_database(server: Server, database: str) -> Iterator[Fact]:
+    """Yield what a dump does not say about the database.  Both servers always have these facts, so none is ever taken back."""
+    row, alter = definitions.database_row(server), f"ALTER DATABASE {quoted_name(database)}"
+    yield Fact(Kind.SETTING, "owner of the database", (), f"{alter} OWNER TO {quoted_name(row['owner'])}", "")
+    yield Fact(Kind.SETTING, "CONNECTION LIMIT of the database", (), f"{alter} CONNECTION LIMIT {row['datconnlimit']}", "")
 
 
 def _of_settings(server: Server, database: str) -> Iterator[Fact]:

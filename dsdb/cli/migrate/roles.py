@@ -16,6 +16,7 @@ import msgspec
 
 from dsdb.cli.migrate.migration import Migration, digest
 from dsdb.cli.migrate.role_facts import Fact, Facts, Kind, facts_of
+from dsdb.cli.migrate.schema import shown
 from dsdb.cli.migrate.servers import MigrationError, Server, ServerError
 from dsdb.sql.catalog.jobs.migrations import listed
 
@@ -117,6 +118,8 @@ class Roles:
                 if ours or _shared(fact.roles[0]) in marks:
                     (gives if ours else drops).append(change)
                     (present if ours else dropped).add(fact.roles[0])
+                elif known is None:
+                    found.kept.append(fact.subject)  # the leader may have dropped it
             elif not all(name in present or (fact.kind is Kind.RIGHT and name in dropped) for name in fact.roles):
                 continue
             elif is_known or is_protected or not change.statement or self._migration.is_skipped(change.statement):
@@ -153,8 +156,8 @@ class Roles:
                 except ServerError as error:
                     if error.is_lost:
                         raise
-                    hint = f"Remove the cause, {_SKIP}."
-                    raise RolesRefusedError(change.fact.subject, f"{follower.name} says: {error.reason}", hint=hint) from None
+                    reason, hint = f"{follower.name} refuses {shown(change.statement)}: {error.reason}", f"Remove the cause, {_SKIP}."
+                    raise RolesRefusedError(change.fact.subject, reason, hint=hint) from None
 
     def _refuse_drops(self, changes: Collection[Change]) -> None:
         """Refuse to drop a role of a PostgreSQL whose other databases may need it to log in."""
