@@ -63,7 +63,7 @@ class Fence:
     def __init__(self, server: Server, *, stays_read_only: bool = False) -> None:
         """stays_read_only: the database was read-only by default before the migration, and is so when the fence is open."""
         self._server, self._stays_read_only = server, stays_read_only
-        self._unguarded: list[str] = []
+        self.unguarded: list[str] = []
         """Tables that were in use when `prepare` tried to give them their trigger."""
         self._token = secrets.token_hex(4)
         """Ends the name of the token, which begins with ready_ before the pause, and with paused_ in it."""
@@ -82,7 +82,7 @@ class Fence:
         """Give the tables that lack it their trigger, as far as they are not in use."""
         guarded = self._guarded()
         tables = [one.name for one in relations_of(self._server) if one.kind in (TABLE, PARTITIONED_TABLE) and one.name not in guarded]
-        self._unguarded = self._on_each(tables, _trigger("{}"), "Preparing the switch")
+        self.unguarded = self._on_each(tables, _trigger("{}"), "Preparing the switch")
 
     def pause(self, deadline: float) -> None:
         """Stop all writes until the deadline.  When this returns, each transaction has either committed, or never will.
@@ -217,10 +217,10 @@ class Fence:
     def _stop_writers(self, deadline: float) -> None:
         """End the sessions, and add the triggers that `prepare` could not."""
         self._end_sessions(deadline)
-        if self._unguarded:
+        if self.unguarded:
             # One statement, so that one time limit covers all.  Writers would queue behind one that waits for a lock after the deadline.
             self._server.rows(f"SET statement_timeout = {_left_ms(deadline)}")
-            self._server.rows("DO " + quoted_text(f"BEGIN {'; '.join(map(_trigger, self._unguarded))}; END"))
+            self._server.rows("DO " + quoted_text(f"BEGIN {'; '.join(map(_trigger, self.unguarded))}; END"))
             self._server.rows("SET statement_timeout = 0")
             self._end_sessions(deadline)
 

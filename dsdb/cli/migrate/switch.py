@@ -103,7 +103,8 @@ class Switch:
         old, new, migration = self._old, self._new, self._migration
         try:
             with old.cut_off_after(deadline - time.monotonic()), new.cut_off_after(deadline - time.monotonic()):
-                self._begin("ending the sessions of applications", deadline)
+                held = listed(self._old_fence.unguarded)
+                self._begin(f"ending the sessions of applications{held and f', and guarding the tables that they held: {held}'}", deadline)
                 self._old_fence.pause(deadline)
                 self._refuse_other_writers()
                 self._begin("waiting for the last change", deadline)
