@@ -57,7 +57,7 @@ class Publication:
         if not self._is_via_root():
             return wanted
         kept = {root: leaves for root, leaves in _leaves(self._publisher).items() if root in listed and leaves & wanted}
-        kept |= {root: roots[root] for root in whole if not any(name in listed for name in roots[root])}
+        kept |= {root: roots[root] for root in sorted(whole) if not any(name in listed for name in roots[root])}
         return wanted.difference(*kept.values()) | kept.keys()
 
     def tables(self) -> set[str]:

@@ -50,6 +50,8 @@ class Fact(msgspec.Struct, frozen=True):
     take: str
     on: str = ""
     """For a right: its object, with the owner."""
+    runs_alone: bool = False
+    """dsdb refuses its statement in a transaction."""
 
 
 class Facts(msgspec.Struct, frozen=True):
@@ -109,8 +111,8 @@ def _of_memberships(server: Server) -> Iterator[Fact]:
 def _of_database(server: Server, database: str) -> Iterator[Fact]:
     """Yield what a dump does not say about the database.  Both servers always have these facts, so none is ever taken back."""
     row, alter = definitions.database_row(server), f"ALTER DATABASE {quoted_name(database)}"
-    yield Fact(Kind.SETTING, "owner of the database", (), f"{alter} OWNER TO {quoted_name(row['owner'])}", "")
-    yield Fact(Kind.SETTING, "CONNECTION LIMIT of the database", (), f"{alter} CONNECTION LIMIT {row['datconnlimit']}", "")
+    yield Fact(Kind.SETTING, "owner of the database", (), f"{alter} OWNER TO {quoted_name(row['owner'])}", "", runs_alone=True)
+    yield Fact(Kind.SETTING, "CONNECTION LIMIT of the database", (), f"{alter} CONNECTION LIMIT {row['datconnlimit']}", "", runs_alone=True)
 
 
 def _of_settings(server: Server, database: str) -> Iterator[Fact]:

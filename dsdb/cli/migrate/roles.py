@@ -150,14 +150,19 @@ class Roles:
             return
         self._refuse_drops(found.changes)
         with follower.transaction(is_trial=is_trial):
-            for change in found.changes:
-                try:
-                    follower.rows(change.statement)
-                except ServerError as error:
-                    if error.is_lost:
-                        raise
-                    reason, hint = f"{follower.name} refuses {shown(change.statement)}: {error.reason}", f"Remove the cause, {_SKIP}."
-                    raise RolesRefusedError(change.fact.subject, reason, hint=hint) from None
+            self._run([change for change in found.changes if not change.fact.runs_alone])
+        if not is_trial:
+            self._run([change for change in found.changes if change.fact.runs_alone])
+
+    def _run(self, changes: Collection[Change]) -> None:
+        for change in changes:
+            try:
+                self._follower.rows(change.statement)
+            except ServerError as error:
+                if error.is_lost:
+                    raise
+                reason = f"{self._follower.name} refuses {shown(change.statement)}: {error.reason}"
+                raise RolesRefusedError(change.fact.subject, reason, hint=f"Remove the cause, {_SKIP}.") from None
 
     def _refuse_drops(self, changes: Collection[Change]) -> None:
         """Refuse to drop a role of a PostgreSQL whose other databases may need it to log in."""
