@@ -9,7 +9,7 @@ Invariants:
   it for support, so it has forgotten a dead one before LOST_S is over.
 - While all connections stand, the watch sends nothing.
 
-Not here: ranges that this node has never looked up, and ranges with one replica, for which nobody else can speak.
+Not here: ranges with one replica, for which nobody else can speak.
 """
 
 import logging
@@ -20,8 +20,9 @@ import trio
 from dsdb.env import Clock, beats
 from dsdb.flow.leaders import LEADERS, LeadersRequest
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.ids import NodeId
-from dsdb.ranges import RangeCache
+from dsdb.kv.errors import KvError
+from dsdb.kv.ids import SYSTEM_RANGE, NodeId
+from dsdb.ranges import Router
 from dsdb.rpc import Peers, RpcError
 
 log = logging.getLogger("dsdb.node")
@@ -39,15 +40,15 @@ RANGES_MAX = 256
 class CutOffWatch:
     """Watches the connections of one node."""
 
-    def __init__(self, node_id: NodeId, peers: Peers, cache: RangeCache, clock: Clock) -> None:
+    def __init__(self, node_id: NodeId, peers: Peers, router: Router, clock: Clock) -> None:
         self._node_id = node_id
         self._peers = peers
-        self._cache = cache
+        self._router = router
         self._clock = clock
         self._found: tuple[NodeId, RangeDescriptor] | None = None
         """A node that this one cannot reach, and a range that it leads."""
-        self._turn = 0
-        """Where in the cache the next round begins."""
+        self._next_key = b""
+        """Where among the ranges the next round begins."""
 
     def reason(self) -> str | None:
         """Return why this node cannot serve a range that others serve, or None.  Other threads may call it."""
@@ -73,7 +74,7 @@ class CutOffWatch:
     async def _find(self, lost: list[NodeId]) -> tuple[NodeId, RangeDescriptor] | None:
         """Return one of the lost nodes and a range that it leads, if another replica says so."""
         by_witness: dict[NodeId, list[RangeDescriptor]] = {}
-        for desc in self._next_ranges():
+        for desc in await self._next_ranges():
             voters = [voter.node_id for voter in desc.voters]
             if any(node_id in lost for node_id in voters):
                 for node_id in [node_id for node_id in voters if node_id != self._node_id]:
@@ -94,9 +95,11 @@ class CutOffWatch:
                 nursery.start_soon(ask, witness, ranges)
         return min(found, key=lambda each: each[1].range_id, default=None)
 
-    def _next_ranges(self) -> list[RangeDescriptor]:
-        """Return the range that was found last, and the next ones of the cache."""
-        entries = self._cache.entries()
-        begin = self._turn if self._turn < len(entries) else 0
-        self._turn = begin + RANGES_MAX
-        return ([] if self._found is None else [self._found[1]]) + [entry.desc for entry in entries[begin : self._turn]]
+    async def _next_ranges(self) -> list[RangeDescriptor]:
+        """Return the range that was found last, the system range, and the next ones that it lists.  The cache may lack them."""
+        listed: list[RangeDescriptor] = []
+        with trio.move_on_after(LOOK_S), suppress(KvError):
+            listed = await self._router.listed_ranges(self._next_key, RANGES_MAX, deadline_s=LOOK_S)
+            self._next_key = listed[-1].start_key if len(listed) == RANGES_MAX else b""
+        system = self._router.cache.by_id(SYSTEM_RANGE)
+        return ([] if self._found is None else [self._found[1]]) + ([] if system is None else [system.desc]) + listed

@@ -292,7 +292,7 @@ class NodeParts:
             clock=self._clock,
             ask=lambda node_id, request: self.peers.call(node_id, LEADERS, request, timeout_s=LEADERS_ANSWER_S),
         )
-        self.cut_off = CutOffWatch(self.identity.node_id, self.peers, self.router.cache, self._clock)
+        self.cut_off = CutOffWatch(self.identity.node_id, self.peers, self.router, self._clock)
         self.gatherer = Gatherer(
             router=self.router,
             peers=self.peers,

@@ -452,12 +452,16 @@ class Router:
             await self._pause(search)
 
     async def _read_meta(self, key: bytes, search: "_Search") -> None:
+        for desc in await self.listed_ranges(key, META_PREFETCH_ROWS, deadline_s=search.deadline - self.clock.now()):
+            self.cache.update(desc)
+
+    async def listed_ranges(self, key: bytes, count: int, *, deadline_s: float) -> list[RangeDescriptor]:
+        """Read the meta entries of some ranges, from the one with a key on.  Raises KvError."""
         span = Span(meta_key(key_after(key)), prefix_end(META_PREFIX))
-        request = ScanRequest(SYSTEM_RANGE, span, None, rows_max=META_PREFETCH_ROWS, bytes_max=1 << 20)
-        reply = await self.send(span.start, lambda _: request, deadline_s=search.deadline - self.clock.now())
+        request = ScanRequest(SYSTEM_RANGE, span, None, rows_max=count, bytes_max=1 << 20)
+        reply = await self.send(span.start, lambda _: request, deadline_s=deadline_s)
         assert isinstance(reply, ScanReply)
-        for value in reply.values:
-            self.cache.update(_DECODE_DESCRIPTOR(value))
+        return list(map(_DECODE_DESCRIPTOR, reply.values))
 
 
 def _is_for_any_replica(request: Request) -> bool:

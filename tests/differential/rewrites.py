@@ -2,6 +2,7 @@
 
 Each query of `rewritten_queries` runs by rows, by the engine, and as dsdb chooses.  PostgreSQL moves conditions too, and now and then
 changes an answer by that.  So dsdb may also give the answer that PostgreSQL gives when OFFSET 0 keeps each condition in its place.
+The order of joins is free in both, so dsdb may fail for a row that only a semi join removes, if PostgreSQL fails without that join.
 
 python -m tests.differential.rewrites --minutes 5 [--seed N] [--kind filters]
 """
@@ -16,7 +17,7 @@ from collections.abc import Iterator
 from tests.differential.difference import difference
 from tests.differential.peers import EXECUTORS, Dsdb, Outcome, Peer, Postgres
 from tests.differential.postgres import run_postgres
-from tests.differential.rewritten_queries import KINDS, Case, statements
+from tests.differential.rewritten_queries import KINDS, SEMI_JOIN, Case, statements
 
 SETTINGS = {"enable_memoize": "off", "max_parallel_workers_per_gather": 0, "jit": "off"}
 """PostgreSQL's cache for nested loops does not look for volatile calls in a LATERAL sub-query."""
@@ -45,11 +46,16 @@ class Search:
                 outcome = "same as fenced"
             elif theirs.sqlstate and fenced.sqlstate and ours.sqlstate in ("", fenced.sqlstate):
                 outcome = "unchecked"
+            elif ours.sqlstate and SEMI_JOIN in case.plain and self._fails_without_semi_join(case, ours.sqlstate):
+                outcome = "other order of joins"
             else:
                 outcome = "refused" if case.may_refuse and ours.sqlstate == "0A000" else "different"
             self.counts[outcome] += 1
             found += [f"--kind {kind} --seed {seed}, {executor}: {case.plain}\n    {why}"] if outcome == "different" else []
         return found
+
+    def _fails_without_semi_join(self, case: Case, sqlstate: str) -> bool:
+        return self._postgres.run(case.plain.replace(SEMI_JOIN, "true")).sqlstate == sqlstate
 
 
 def _run(peer: Peer, case: Case) -> tuple[Outcome, Outcome]:

@@ -95,12 +95,13 @@ _PASSING = (
 
 # ---- Filters: all layers have the columns k, s and e ----
 
+SEMI_JOIN = "k IN (SELECT id FROM few)"
 _KEEPING = (
     *_PASSING,
     "SELECT l.* FROM ({}§) q, LATERAL (SELECT q.k, q.s, q.e§) l",
     "SELECT k, s, e FROM (SELECT *, count(*) OVER (PARTITION BY k, s, e) AS n FROM ({}§) q§) q WHERE n > 1",
     "SELECT k + 9 * n::int AS k, s, e FROM (SELECT *, count(*) OVER (PARTITION BY e) AS n FROM ({}§) q§) q",
-    "SELECT * FROM ({}§) q WHERE k IN (SELECT id FROM few)",
+    "SELECT * FROM ({}§) q WHERE " + SEMI_JOIN,
     "SELECT * FROM (SELECT * FROM ({}§) q WHERE k > 0 LIMIT 100000) q",
 )
 _MERGING = (
