@@ -272,7 +272,8 @@ class LinkSimulation(Simulation):
         """Return why a host is not ready, by its /health and by a log-in.  Raises Violation if the two differ."""
         parts, refusal = parts_of(host), None
         await parts.readiness._check()
-        problem = parts.readiness.problem() if parts.readiness._problem is None else parts.readiness._problem
+        # `problem()` itself is for another thread: after a slow check it would wait for this event loop.
+        problem = parts.readiness._cut_off() or parts.readiness._problem
         try:
             await parts.sessions.check_quorum(True)
         except CannotConnectNowError as error:
