@@ -99,7 +99,8 @@ def copy_and_compare(migration: Migration, wishes: Wishes, *, copied_again: Sequ
 
 def _require_begun(migration: Migration) -> None:
     if not migration.has_begun:
-        raise MigrationError(f"no migration to {migration.target} has begun", hint="Run dsdb migrate without options first.")
+        hint = "Run dsdb migrate without options first. If you have run --finish, dsdb has the newest rows, and there is no way back."
+        raise MigrationError(f"no migration to {migration.target} has begun", hint=hint)
 
 
 def _begin(migration: Migration) -> None:

@@ -299,7 +299,8 @@ def _of_target(migration: Migration, schema: Sequence[str], relations: Sequence[
     source, database = migration.source, definitions.database_row(migration.source)
     if migration.has_target_database():
         if not is_empty(migration.target):
-            yield Finding(f"the database {migration.database} exists in dsdb, and is not empty", "Drop it, or name another in TARGET.")
+            step = "If a finished migration has filled it, it has newer rows than the source: keep it. Otherwise drop it, or name another."
+            yield Finding(f"the database {migration.database} exists in dsdb, and is not empty", step)
         elif definitions.locale_options(definitions.database_row(migration.target)) != definitions.locale_options(database):
             problem = f"the empty database {migration.database} exists in dsdb, with another locale than the source's"
             yield Finding(problem, "Drop it, unless you want its order of texts.", is_blocking=False)

@@ -58,7 +58,9 @@ def dump_schema(server: Server) -> list[str]:
     environment = os.environ | {"PGPASSWORD": server.parameters.get("password", ""), "PGAPPNAME": OWN_NAME}
     # pg_dump turns off only the timeouts that it expects of the server's version.
     timeouts = server.column("SELECT name FROM pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout')")
-    options = " ".join([server.parameters.get("options", os.environ.get("PGOPTIONS", "")), *[f"-c {name}=0" for name in timeouts]])
+    # It prints times in the session's zone, which may differ between the servers.
+    settings = ["-c timezone=UTC", *[f"-c {name}=0" for name in timeouts]]
+    options = " ".join([server.parameters.get("options", os.environ.get("PGOPTIONS", "")), *settings])
     conninfo = conninfo_of(server.conninfo(without=("password", "sslpassword", "target_session_attrs")), options=options.strip())
     done = subprocess.run([program, *_OPTIONS, "--dbname", conninfo], env=environment, capture_output=True, check=False)
     if done.returncode:
@@ -134,5 +136,6 @@ def _refuse_new(differences: dict[str, str], known: Sequence[str]) -> None:
         raise MigrationError(
             "\n  ".join(["the schema has changed, and logical replication does not carry that:", *lines[:_SHOWN_DIFFERENCES_MAX], *more]),
             hint="Run the same DDL on the other server, as the same role and after SET default_transaction_read_only = off, and run "
-            "this again. If the difference is intended, add --accept-schema.",
+            "this again. If that DDL has stored another constant on each, as DEFAULT 'now()' does, set the same default on both, and use "
+            "--copy-again for the table. If the difference is intended, add --accept-schema.",
         )
