@@ -95,6 +95,8 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
             yield f"Node {store['node_id']} takes no writes: it is overloaded, or its disk is slow."
         if store["liveness"] == "dead":
             yield f"Node {store['node_id']} counts as dead. Its replicas are replaced where another node can take them."
+        if store.get("broken_links"):
+            yield f"Node {store['node_id']} reaches node {store['broken_links']} only through another node. Check the network."
         if store.get("waits_for"):
             yield f"Node {store['node_id']}: {store['waits_for']}."
 

@@ -36,10 +36,12 @@ def upgrade_check(url: str) -> None:
         columns = ("node_id", "address", "is_live", "state", "behind", "version")
         print_table(("node", "address", "live", "state", "behind", "version"), [[node.get(name) for name in columns] for node in nodes])
         ranges = asking.records("SELECT * FROM system.ranges")
+        stores = asking.records("SELECT * FROM system.stores ORDER BY node_id")
         found = [
             *node_problems(nodes),
             *range_problems(ranges, {node["node_id"] for node in nodes if node["is_live"]}),
-            *disk_problems(asking.records("SELECT * FROM system.stores ORDER BY node_id")),
+            *link_problems(stores),
+            *disk_problems(stores),
             *job_problems(asking.records("SELECT * FROM system.jobs")),
         ]
     for problem in found:
@@ -83,6 +85,13 @@ def range_problems(ranges: Iterable[Row], live: set[int]) -> Iterator[str]:
         yield f"{counted(len(single), 'range')} with one replica ({_named(single)}) would pause with its node: {advice}"
     if weak:
         yield f"{counted(len(weak), 'range')} ({_named(weak)}) would lose the quorum with one more node: wait, or add a node"
+
+
+def link_problems(stores: Iterable[Row]) -> Iterator[str]:
+    """Say which links are broken.  If the node that relays for one stops, its ends lose each other."""
+    for store in stores:
+        if store.get("broken_links"):
+            yield f"node {store['node_id']} reaches node {store['broken_links']} only through another node: mend the network"
 
 
 def disk_problems(stores: Iterable[Row]) -> Iterator[str]:

@@ -361,9 +361,8 @@ class Coordinator:
         """Describe all nodes.  Raises KvError if this node does not coordinate."""
         collector = await self._fresh_collector()
         moves = self._move_statuses()
-        return node_statuses(
-            collector.view, collector.silence_s, moves, collector.behind, collector.reliable_in_s, collector.newcomer_for_s, collector.disk
-        )
+        of_stores = (collector.behind, collector.reliable_in_s, collector.newcomer_for_s, collector.disk, collector.detours)
+        return node_statuses(collector.view, collector.silence_s, moves, *of_stores)
 
     async def underway(self) -> list[tuple[Move, int]]:
         """Return the moves under way, and when each began by the wall clock.  Raises KvError if this node does not coordinate."""

@@ -46,6 +46,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """None for a store in memory, and for a node of an earlier version."""
     is_slow: bool = False
     """It takes no writes although its disk has room: it is slow or overloaded."""
+    detours: tuple[NodeId, ...] = ()
+    """The nodes that it reaches only through a third."""
 
 
 class MoveStatuses(msgspec.Struct, frozen=True):
@@ -67,6 +69,7 @@ def node_statuses(
     reliable_in_s: Callable[[StoreId], float] = lambda _: 0.0,
     newcomer_for_s: Callable[[StoreId], float] = lambda _: 0.0,
     disk: Callable[[StoreId], DiskUse | None] = lambda _: None,
+    detours: Callable[[StoreId], tuple[NodeId, ...]] = lambda _: (),
 ) -> list[NodeStatus]:
     """Describe the nodes, by id."""
     found = []
@@ -96,6 +99,7 @@ def node_statuses(
                 refuses_writes=store.is_full,
                 is_slow=store.is_slow,
                 disk=disk(store_id),
+                detours=detours(store_id),
             )
         )
     return found

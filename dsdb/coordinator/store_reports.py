@@ -81,6 +81,8 @@ class ReportReply(msgspec.Struct, frozen=True, array_like=True):
     """None for a store in memory, and from earlier versions."""
     usage: NodeUsage | None = None
     """None from earlier versions."""
+    detours: tuple[NodeId, ...] = ()
+    """The nodes that this one reaches only through a third."""
 
 
 REPORT: Method[ReportRequest, ReportReply] = Method(44, "report", MethodKind.CALL, ReportRequest, ReportReply)
@@ -123,6 +125,7 @@ class _Tracker:
         self.is_complete = False
         """The store has reported all its replicas, or did not answer."""
         self.capacity_bytes = 0
+        self.detours: tuple[NodeId, ...] = ()
         self.disk: DiskUse | None = None
         self.up_to_date: dict[StoreId, int] | None = None
         """`StoreReport.up_to_date` of the last report."""
@@ -186,6 +189,11 @@ class ReportCollector:
         """Say whether a store has answered a request made since a time, and has no replica."""
         tracker = self._trackers[store_id]
         return tracker.answered_ask_at >= since and not tracker.replicas
+
+    def detours(self, store_id: StoreId) -> tuple[NodeId, ...]:
+        """Return the nodes to which a store has last reported a broken link."""
+        tracker = self._trackers.get(store_id)
+        return () if tracker is None else tracker.detours
 
     def disk(self, store_id: StoreId) -> DiskUse | None:
         """Return what a store last told of its disk."""
@@ -255,7 +263,7 @@ class ReportCollector:
                 )
                 reply = await self._ask(member.node_id, request, ANSWER_S)
                 tracker.capacity_bytes = _rounded(reply.capacity_bytes)
-                tracker.disk = reply.disk
+                tracker.disk, tracker.detours = reply.disk, reply.detours
                 self._note_usage(member.store_id, reply.usage)
                 self._apply_report(member.store_id, tracker, reply.report)
                 tracker.record_health(reply.report, self._clock.now())

@@ -402,6 +402,8 @@ class StoreInfo(msgspec.Struct, frozen=True, kw_only=True):
     requests_per_s: float
     waits_for: str | None = None
     """What delays the replicas or leases that it is to get or give up."""
+    broken_links: str | None = None
+    """The nodes that it reaches only through a third."""
 
 
 class JobInfo(msgspec.Struct, frozen=True, kw_only=True):

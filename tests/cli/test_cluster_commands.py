@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from dsdb.cli.main import main
 from dsdb.cli.node_commands import address_notes, store_notes
 from dsdb.cli.operator_session import print_rows
-from dsdb.cli.upgrade_check import disk_problems, job_problems, node_problems, range_problems
+from dsdb.cli.upgrade_check import disk_problems, job_problems, link_problems, node_problems, range_problems
 
 
 @pytest.mark.parametrize("words", [("node", "ls"), ("node", "drain", "1"), ("range", "ls"), ("range", "scatter", "t"), ("debug", "check")])
@@ -66,6 +66,8 @@ def test_upgrade_check_names_what_would_pause() -> None:
     assert single == "1 range with one replica (1) would pause with its node: use three nodes"
     stores = [{"node_id": 1, "liveness": "live", "capacity_bytes": 2 << 30, "used_bytes": free} for free in (0, 2 << 30)]
     assert list(disk_problems(stores)) == ["the disk of node 1 has only 0 MiB left: free at least 512 MiB"]
+    links = [{"node_id": 1, "broken_links": "2"}, {"node_id": 3, "broken_links": None}]
+    assert list(link_problems(links)) == ["node 1 reaches node 2 only through another node: mend the network"]
     jobs = [{"kind": "schema change", "what": "CREATE INDEX", "ended_at": ended} for ended in (None, 5)]
     assert list(job_problems(jobs)) == ["a schema change is not finished: CREATE INDEX"]
 

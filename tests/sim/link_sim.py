@@ -191,6 +191,11 @@ class LinkSimulation(Simulation):
             raise Violation(f"leases are lost while {self.broken}: {before}, then {self.leases_lost()}")
         if dead := await execute(one.node, "SELECT what FROM system.events WHERE what LIKE '%taken for lost%'"):
             raise Violation(f"the coordinator gives a host up while {self.broken}: {dead}")
+        for host, far in ((one, other), (other, one)):
+            own, wanted = parts_of(host).identity.node_id, parts_of(far).identity.node_id
+            listed = await execute(host.node, "SELECT broken_links FROM system.stores WHERE node_id = $1", own)
+            if wanted in parts_of(host).peers.detours() and listed != [(str(wanted),)]:
+                raise Violation(f"system.stores lists {listed} as the broken links of {host.name} while {self.broken}")
         self.heal()
         async with self.within(RETURN_S, "the return to the healed link"):
             while any(parts_of(host).rpc.tunnels for host in self.hosts):  # noqa: ASYNC110 (no event to wait for)

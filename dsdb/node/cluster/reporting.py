@@ -46,4 +46,4 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
         self.store.loads.defer(request.held, is_sampling=request.samples_per_s > 0)
         report = self.store.reports.report(request.life, request.since, request.count_max)
         usage = NodeUsage(*self.processor(), self.sampler.take(self.router.clock.now(), request.samples_per_s), *self.count_statements())
-        return ReportReply(report, *self.measure_disk(self.store.reports.size_bytes), usage)
+        return ReportReply(report, *self.measure_disk(self.store.reports.size_bytes), usage, tuple(sorted(self.peers.detours())))

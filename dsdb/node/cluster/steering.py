@@ -161,6 +161,7 @@ class Steering:
                 capacity_bytes=(status.capacity_bytes or None) if status.disk is None else status.disk.used_bytes + status.disk.free_bytes,
                 requests_per_s=abs(round(status.requests_per_s, 1)),  # rounding errors may leave the running sum slightly below zero
                 waits_for=status.waits_for or None,
+                broken_links=", ".join(map(str, status.detours)) or None,
             )
             for status in sorted(statuses, key=lambda status: status.store_id)
         ]

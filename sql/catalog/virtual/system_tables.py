@@ -184,6 +184,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("capacity_bytes", BIGINT),
         ("requests_per_s", DOUBLE),
         ("waits_for", TEXT),
+        ("broken_links", TEXT),
     ),
     "subscriptions": (
         *(("name", TEXT), ("database", TEXT), ("state", TEXT), ("error", TEXT)),

@@ -60,6 +60,7 @@ async def store_rows(execution: Execution) -> list[Row]:
             info.capacity_bytes,
             info.requests_per_s,
             info.waits_for,
+            info.broken_links,
         )
         for info in await execution.services.steering.stores()
     ]

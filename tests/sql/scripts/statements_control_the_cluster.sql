@@ -165,8 +165,8 @@ SELECT 0
 
 SELECT * FROM system.stores;
 ---
-store_id | node_id | liveness | silence_s | replicas | leases | used_bytes | capacity_bytes | requests_per_s | waits_for
-1 | 1 | live | 0 | 1 | 1 | 1000 | NULL | 0.5 | NULL
+store_id | node_id | liveness | silence_s | replicas | leases | used_bytes | capacity_bytes | requests_per_s | waits_for | broken_links
+1 | 1 | live | 0 | 1 | 1 | 1000 | NULL | 0.5 | NULL | NULL
 SELECT 1
 
 SELECT range_id, node_id, start_key FROM system.leases;
