@@ -311,7 +311,7 @@ WITHOUT_IDS = {
     "RowTtl": "batch_rows",
     "SqlType": "precision scale length modifier",
     "EnumLabels": "values adding",
-    "IndexDescriptor": "index_id stored buckets rows_id hashed other_nulls statistics_targets",
+    "IndexDescriptor": "index_id stored buckets rows_id hashed other_nulls statistics_targets filled_in_format",
     "IndexColumn": "column_id",
     "IndexExpression": "column_id",
     "PartitionKey": "columns generation moves truncations",

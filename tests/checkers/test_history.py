@@ -97,6 +97,7 @@ ops = st.one_of(
 )
 
 
+@pytest.mark.long
 @given(st.lists(st.lists(ops, max_size=3).map(tuple), max_size=4), st.text(max_size=9))
 def test_what_is_kept_is_loaded_again(tmp_path_factory: pytest.TempPathFactory, all_ops: list[tuple[Op, ...]], about: str) -> None:
     history = History([ok(number, number, number + 1, *each) for number, each in enumerate(all_ops)], about)

@@ -274,6 +274,7 @@ def test_the_shell_reads_a_pipe_and_a_file(node: Node, tmp_path: Path) -> None:
     assert run_shell(node, text="\\q\nnonsense").returncode == 0
 
 
+@pytest.mark.long
 def test_large_results_are_printed_in_every_format(node: Node) -> None:
     sql = "batches 30 1000"
     assert len(run_shell(node, "--format", "csv", "-e", sql).stdout.splitlines()) == 30_001

@@ -97,6 +97,7 @@ def test_a_leaseholder_that_is_cut_off_serves_no_stale_reads_and_is_replaced_soo
     assert counter.longest_s < PATIENCE_S
 
 
+@pytest.mark.long
 def test_a_leaseholder_that_was_frozen_wakes_without_its_lease(cuttable: CutCluster) -> None:
     counter = Counter(cuttable, "frozen")
     old = cuttable.leader(counter.table)

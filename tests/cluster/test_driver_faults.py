@@ -8,6 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.cli.processes import NodeProcess
+from tests.cluster.cut_cluster import wait_until
 
 LONG = "SELECT count(*) FROM generate_series(1, 200000) AS a(x), generate_series(1, 200000) AS b(y) WHERE a.x + b.y = 3"
 """A query that runs for minutes and that the engine can interrupt."""
@@ -102,7 +103,7 @@ def test_an_insert_whose_node_stops_is_never_silently_lost_or_repeated(node: Nod
     writers = [threading.Thread(target=write, args=(number * 1_000_000,)) for number in range(1, 5)]
     for writer in writers:
         writer.start()
-    threading.Event().wait(0.5)
+    wait_until(lambda: all(number * 1_000_000 + 20 in told for number in range(1, 5)))
     getattr(node, end)()
     is_over.set()
     for writer in writers:

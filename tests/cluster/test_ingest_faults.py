@@ -51,6 +51,7 @@ def test_a_frame_is_joined_with_rows_of_all_nodes(cluster: ProcessCluster) -> No
         assert cursor.execute("SELECT count(*), min(id) FROM joined").fetchall() == [(ROWS, 0)]
 
 
+@pytest.mark.long
 def test_an_ingest_whose_gateway_dies_leaves_nothing(cluster: ProcessCluster) -> None:
     # Either all rows are stored, or the import fails and leaves none.
     gateway, other = cluster.nodes[1], cluster.nodes[2]

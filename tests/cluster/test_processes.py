@@ -95,6 +95,7 @@ def test_statements_run_over_several_ranges_on_several_leaseholders(cluster: Pro
         assert cursor.fetchall() == [(349,)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("position", [0, 1, 2])
 def test_nothing_acknowledged_is_lost_when_a_node_is_killed(cluster: ProcessCluster, position: int) -> None:
     table = f"kill{position}"
@@ -177,6 +178,7 @@ def test_a_store_of_another_cluster_is_refused(cluster: ProcessCluster, store: P
     assert "has a cluster of its own" in said
 
 
+@pytest.mark.long
 def test_an_empty_store_at_the_address_of_a_member_founds_no_cluster_for_its_clients(cluster: ProcessCluster, tmp_path: Path) -> None:
     member = cluster.nodes[0]
     member.kill()

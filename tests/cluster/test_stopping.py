@@ -37,6 +37,7 @@ def leader(nodes: list[NodeProcess]) -> NodeProcess:
     return found[0]
 
 
+@pytest.mark.long
 def test_a_stopping_node_finishes_its_statements_and_transfers_its_leases(cluster: ProcessCluster, url: str) -> None:
     with dsdb.connect(url, autocommit=True) as connection:
         connection.execute("CREATE TABLE stopping (n INT PRIMARY KEY)")
@@ -64,6 +65,7 @@ def test_a_stopping_node_finishes_its_statements_and_transfers_its_leases(cluste
     writer.check(url)
 
 
+@pytest.mark.long
 def test_a_second_sigterm_stops_at_once(cluster: ProcessCluster, url: str) -> None:
     victim = cluster.nodes[2]
     connection = dsdb.connect(f"dsdb://{victim.address}", autocommit=True)
@@ -81,6 +83,7 @@ def test_a_second_sigterm_stops_at_once(cluster: ProcessCluster, url: str) -> No
     assert ": stopped" not in last, "this is a clean stop, which lets statements finish"
 
 
+@pytest.mark.long
 def test_all_nodes_restarted_at_once_keep_everything(cluster: ProcessCluster, url: str) -> None:
     with dsdb.connect(url, autocommit=True) as connection:
         connection.execute("CREATE TABLE kept (n INT PRIMARY KEY)")

@@ -194,6 +194,7 @@ def test_a_listener_hears_another_node(secure: ProcessCluster) -> None:
         assert listener.execute("SELECT pg_listening_channels()").fetchall() == [("a",)]
 
 
+@pytest.mark.long
 def test_a_node_is_killed_and_comes_back(secure: ProcessCluster) -> None:
     victim = secure.nodes[2]
     with dsdb.connect(secure.url_of(secure.nodes[:2]), autocommit=True) as connection:

@@ -3,6 +3,8 @@
 import signal
 from pathlib import Path
 
+import pytest
+
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from tests.cluster.cut_cluster import ask, wait_until
@@ -14,6 +16,7 @@ def say(url: str, statement: str) -> None:
         connection.execute(statement)
 
 
+@pytest.mark.long
 def test_a_node_that_joins_briefly_gets_no_replicas(cluster: ProcessCluster, tmp_path: Path) -> None:
     say(cluster.url, "CREATE TABLE visited (n INT PRIMARY KEY)")
     writer = Writer(cluster.url, "visited")

@@ -40,6 +40,7 @@ def differences(databases: Differences, request: pytest.FixtureRequest) -> Diffe
     return Differences(databases.postgres, databases.ours, is_sample=request.param == "one executor")
 
 
+@pytest.mark.long
 def test_generated_queries_return_the_same(differences: Differences) -> None:
     for seed in range(GENERATED):
         compare_generated(differences, seed)
@@ -54,6 +55,7 @@ def test_listed_statements_return_the_same(differences: Differences) -> None:
     assert not differences.counts["refused"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("queries", [constant_queries, row_queries], ids=["constants", "rows"])
 def test_edge_values_return_the_same(differences: Differences, queries: type[Iterator[Query]]) -> None:
     for query in random.Random(7).sample(list(queries()), EDGES):

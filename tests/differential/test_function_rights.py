@@ -29,6 +29,7 @@ def outcomes(server: str) -> dict[str, object]:
     return found
 
 
+@pytest.mark.long
 def test_rights_are_checked_as_in_postgresql() -> None:
     try:
         with run_postgres() as postgres:

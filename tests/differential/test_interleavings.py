@@ -70,6 +70,7 @@ def differences(played: Sequence[tuple[Script, list[list[str]]]], server: str) -
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_quick", [True, pytest.param(False, marks=pytest.mark.long)], ids=["sample", "others"])
 def test_each_step_has_its_outcome(monkeypatch: pytest.MonkeyPatch, is_quick: bool) -> None:
     # The scripts move leases in order to lose their locks.

@@ -105,6 +105,7 @@ def compare(postgres: Any, ours: Any, seed: int) -> None:
         assert (*outcome(ours, sql), ours.transaction_status) == theirs, f"seed {seed}: {'; '.join(said)}"
 
 
+@pytest.mark.long
 def test_transaction_scripts_agree_with_postgres(peers: tuple[Any, Any]) -> None:
     first = time.time_ns() if os.environ.get("DSDB_EXPLORE") else 0
     for seed in range(first, first + SCRIPTS):

@@ -58,6 +58,7 @@ def report(life: Life) -> str:
     return "\n".join(line for each in life.findings[:1] for line in (each.title, each.detail, *map(str, each.script)))
 
 
+@pytest.mark.long
 def test_a_generated_life_equals_postgres(servers: Servers) -> None:
     counts: Counts = collections.defaultdict(collections.Counter)
     life = live(servers, SEED, counts, rules=RULES)

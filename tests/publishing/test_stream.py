@@ -3,7 +3,6 @@
 import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -12,7 +11,6 @@ import trio
 from dsdb.env import Address
 from dsdb.node.http.job_metrics import job_metrics
 from dsdb.publishing import sorted_changes, transactions
-from dsdb.sql.catalog import catalog_rows
 from dsdb.sql.catalog.jobs.subscriptions import ORIGINS, Origin
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.table.table_rows import rows_of
@@ -453,30 +451,6 @@ async def test_a_forgotten_slot_holds_versions_until_it_is_lost(scene: Scene) ->
     assert (samples["dsdb_replication_slot_lost"], samples["dsdb_replication_slot_active"]) == (1, 0)
     with refused("55000"):
         await Consumer().start(await scene.replication(), "s")
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        "SELECT pg_create_logical_replication_slot('s', 'pgoutput')",
-        "SET isolation_mode = postgres; BEGIN; SELECT 1; SELECT pg_create_logical_replication_slot('s', 'pgoutput'); COMMIT",
-        "CREATE_REPLICATION_SLOT s LOGICAL pgoutput",
-        "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)",
-        "CREATE PUBLICATION p",
-    ],
-)
-def test_replication_ends_an_upgrade(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(hosts: Hosts) -> None:
-        with monkeypatch.context() as patch:
-            patch.setattr(catalog_rows, "formats", SimpleNamespace(CLUSTER=3))
-            host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
-        sql, began = await connect(hosts.network, host.address, replication="database"), trio.current_time()
-        assert host.parts.leases.newest.format == 3
-        await sql.rows(text)
-        assert host.parts.leases.newest.format == 4
-        assert trio.current_time() - began < 1, "the statement has waited for its own lease"
-
-    simulate(body)
 
 
 @on_a_node

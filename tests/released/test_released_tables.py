@@ -31,6 +31,7 @@ def columns_of(connection: Connection, table: str) -> list[str]:
     return [row[0] for row in connection.execute(f"SHOW COLUMNS FROM {table}").fetchall()]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("store", [pytest.param(name, marks=[pytest.mark.long] if name == "killed" else []) for name in TABLES])
 def test_released_tables_change(store: str, tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", str(STORES / store / "store.tar.xz"), "-C", str(tmp_path)], check=True)

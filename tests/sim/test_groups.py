@@ -26,6 +26,7 @@ async def leaseholders_of_groups(cluster: BusyCluster) -> set[object]:
     return {row[3] for row in await cluster.execute("SHOW RANGES") if row[9] is not None}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [3, pytest.param(6, marks=pytest.mark.long)])
 def test_tenants_are_cut_into_a_group_for_each_node(nodes: int) -> None:
     async def body(hosts: Hosts) -> None:
@@ -40,6 +41,7 @@ def test_tenants_are_cut_into_a_group_for_each_node(nodes: int) -> None:
     simulate(body)
 
 
+@pytest.mark.long
 def test_the_load_of_one_session_is_not_spread() -> None:
     async def body(hosts: Hosts) -> None:
         cluster = await started(hosts, 3)
@@ -53,6 +55,7 @@ def test_the_load_of_one_session_is_not_spread() -> None:
     simulate(body)
 
 
+@pytest.mark.long
 def test_a_load_that_comes_in_short_bursts_is_spread() -> None:
     async def body(hosts: Hosts) -> None:
         cluster = await started(hosts, 3)
@@ -83,6 +86,7 @@ def test_a_steady_load_causes_no_moves_and_a_new_node_takes_a_part_of_it() -> No
     simulate(body)
 
 
+@pytest.mark.long
 def test_groups_stay_together_through_a_new_index_and_the_death_of_the_coordinator() -> None:
     async def body(hosts: Hosts) -> None:
         cluster = await started(hosts, 5, tenants.in_keys(6))
@@ -101,6 +105,7 @@ def test_groups_stay_together_through_a_new_index_and_the_death_of_the_coordinat
     simulate(body)
 
 
+@pytest.mark.long
 def test_idle_ranges_of_groups_merge_only_after_their_tables_are_no_longer_used() -> None:
     async def body(hosts: Hosts) -> None:
         cluster = await started(hosts, 3, tenants.in_keys(6))
@@ -134,6 +139,7 @@ def test_unsplit_joins_groups_and_refuses_a_large_range(monkeypatch: pytest.Monk
     simulate(body)
 
 
+@pytest.mark.long
 def test_show_ranges_says_why_a_hot_row_is_not_split() -> None:
     def count(_: random.Random) -> Transaction:
         yield ("UPDATE counters SET n = n + 1 WHERE id = 1",)

@@ -30,7 +30,7 @@ def quiet() -> Iterator[None]:
     logging.disable(logging.NOTSET)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_properties_hold_under_faults_and_rare_events_happen() -> None:
     events: Counter[str] = Counter()
     for seed in SEEDS:
@@ -46,6 +46,7 @@ def test_damage_that_is_met_while_a_command_is_applied_ends_no_node() -> None:
     simulate(2040, 3.0, (*faults, *elastic), clients=("registers",), elastic=True)
 
 
+@pytest.mark.long
 def test_a_killed_node_leaves_no_commit_waiting() -> None:
     simulate(2, 60.0, ("gather",), clients=("levels", "lists"))
 

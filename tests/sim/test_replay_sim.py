@@ -13,6 +13,7 @@ from tests.sim.test_node_sim import FAULTS, quiet, simulate_until
 __all__ = ["quiet"]
 
 
+@pytest.mark.long
 def test_replayed_transactions_are_what_their_clients_saw() -> None:
     simulate_until({"ticket drawn": 10, "replays: succeeded": 5, "replays: differed": 1}, 1, 2, FAULTS, (TICKETS,))
 

@@ -10,7 +10,7 @@ from tests.sim.scale_out import TRANSACTIONS, measure
 from tests.sim.simulated_time import run_in_simulated_time
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("load", [tenants.in_keys(6), tenants.in_schemas(3), tpcc(3, 0.003)], ids=lambda load: load.name)
 def test_a_load_that_is_spread_over_three_nodes_stays_consistent(load: Load) -> None:
     found = run_in_simulated_time(measure, load, 3, 20, 2)

@@ -37,6 +37,7 @@ ENDED_S = 12.0
 """Deadline of a request, plus some time for the rest of the statement."""
 
 
+@pytest.mark.long
 def test_every_kind_of_statement_ends_in_time_without_a_quorum_and_is_served_after_it() -> None:
     """B22: statements hang while a range has no quorum."""
     told: list[tuple[str, str, float]] = []

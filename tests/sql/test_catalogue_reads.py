@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
+import pytest
 import trio
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -211,6 +212,7 @@ def test_lookups_find_the_rows_that_a_scan_finds() -> None:
     run(scenario)
 
 
+@pytest.mark.long
 def test_kept_rows_equal_new_ones_after_each_change() -> None:
     async def scenario(client: Client) -> None:
         services = client.database.services

@@ -130,6 +130,7 @@ def compare(directory: str, seed: int, steps: int) -> collections.Counter[str]:
     return both.blocks
 
 
+@pytest.mark.long
 def test_both_ways_give_the_same(directory: str) -> None:
     with both_ways(directory, 0) as both:
         draw = both.changes

@@ -76,6 +76,7 @@ def _table(name: str, type_: str, texts: Sequence[str | None]) -> list[str]:
     return [f"CREATE TABLE {name} (id int PRIMARY KEY, v {type_})", f"INSERT INTO {name} VALUES {rows}"]
 
 
+@pytest.mark.long
 def test_plain_decimals() -> None:
     pairs = "CREATE TABLE pairs AS SELECT x.id * 100 + y.id AS id, x.v AS a, y.v AS b FROM n AS x, n AS y"
     finite = f"id < {len(FINITE)}"
@@ -126,6 +127,7 @@ def _is_usual(part: str) -> str:
     return f"jsonb_typeof({part}) = 'number' AND length(({part})::text) < 100"
 
 
+@pytest.mark.long
 def test_jsonb() -> None:
     places = ["-> 'a'", "-> 0", "-> 1", "-> -1", "-> 'b' -> 'a'", "-> 'a' -> 0", "-> 'b' -> 'é x' -> 1", "-> 'x\"a'", "-> '0'"]
     places += [f"#> '{{{path}}}'" for path in ("", "0", "a,0", "b,é x,1,a", "0,-1", "a,00", "a,NULL")]

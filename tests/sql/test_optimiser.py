@@ -133,6 +133,7 @@ IN_ENGINE = [
 """A condition on events, a part of the engine's plan, and the events that the engine reads."""
 
 
+@pytest.mark.long
 def test_the_engine_reads_a_table_by_the_optimisers_path():
     async def work(run):
         # The row executor has no standard deviation, and the engine must scan `details`.

@@ -276,6 +276,7 @@ def test_the_runs_of_a_correlated_query_share_what_is_not_correlated(query):
     assert trio.run(outputs, "rows", [query])[0].splitlines()[-2] == "1"
 
 
+@pytest.mark.long
 def test_a_chain_of_copied_queries_stays_small():
     chain = [f"w{at + 1} AS NOT MATERIALIZED (SELECT a.id FROM w{at} a JOIN w{at} b USING (id))" for at in range(20)]
     [plan] = trio.run(outputs, "rows", [f"EXPLAIN WITH w0 AS (SELECT id FROM users), {', '.join(chain)} SELECT * FROM w20"])
@@ -306,6 +307,7 @@ def expected():
         return answers("rows")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("executor", ["rows", "engine"])
 def test_the_rules_change_no_answer(executor, expected):
     assert answers(executor) == expected

@@ -72,6 +72,7 @@ async def _compare(queries: Sequence[str], monkeypatch: pytest.MonkeyPatch) -> i
     return compared
 
 
+@pytest.mark.long
 def test_answers_do_not_depend_on_semi_join_reduction(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(semi_joins, "WAITING_ROWS_MIN", 0)
     scripted = [

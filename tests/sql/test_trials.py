@@ -79,6 +79,7 @@ def test_many_short_trials_let_other_tasks_run():
     assert steps > least + 15, (steps, least)
 
 
+@pytest.mark.long
 def test_no_statement_begins_to_fail_when_the_engine_takes_it():
     queries = ("SELECT length(string_agg(b, b)) FROM t", "SELECT sum(interval '1000 hours' + id * interval '0 s') > '0' FROM t")
     assert [rows for rows, _ in _results(30_000, *queries)] == [[(59_999,)], [(True,)]]

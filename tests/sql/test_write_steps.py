@@ -190,6 +190,7 @@ def transcript(directory: str, seed: int, sources_of_a_fault: int, *, by_columns
         return writer.seen
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", seeds(quick=1, long=3))
 def test_both_forms_write_and_refuse_the_same(directory: str, seed: int) -> None:
     sources_of_a_fault = len(SOURCES) if seed else 1

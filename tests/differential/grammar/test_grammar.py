@@ -25,6 +25,7 @@ def postgres() -> Iterator[str]:
         pytest.skip(str(error))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("part", [pytest.param(part, marks=pytest.mark.long if part else ()) for part in range(PARTS)])
 def test_changed_statements_are_valid_only_where_postgresql_agrees(part: int, postgres: str) -> None:
     scripts, counts = [script for script in SCRIPTS if zlib.crc32(script.stem.encode()) % PARTS == part], Counter[str]()
@@ -40,6 +41,7 @@ def test_a_parser_that_drops_the_last_words_is_found(postgres: str, monkeypatch:
     assert any(fault.startswith("invalid, but ran") for fault in faults)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("parsed", "run"), [(10, 1), pytest.param(len(PLACES), 6, marks=pytest.mark.long)])
 def test_keywords_are_names_wherever_postgresql_allows_it(parsed: int, run: int, postgres: str) -> None:
     counts = Counter[str]()

@@ -15,7 +15,7 @@ rebalance_moves_max | 64 | 64 | Ranges of the cluster whose replicas are being m
 snapshot_bytes_per_s | 32MiB | 32MiB | What a store sends, and what it takes, at most, in a second, of whole replicas for other stores.
 statement_timeout | 0s | 0s | Default of the session setting of this name, for sessions that begin later; 0: no limit.
 statistics_percent | 20 | 20 | When about so many percent of a table's rows have changed, its statistics are made anew; 0: only by ANALYZE.
-version | 4 | 4 | The version that all nodes must know. It can only rise, as it does with the first schema change that needs it.
+version | 5 | 5 | The version that all nodes must know. It can only rise, as it does with the first schema change that needs it.
 version_age | 600s | 600s | How long old versions of rows are kept at least, and AS OF SYSTEM TIME reads back.
 version_hold | 90000s | 90000s | How long changefeeds, replication slots and schedules of backups keep old versions that they need; 0: not at all.
 SHOW
