@@ -3,7 +3,10 @@
 import subprocess
 import sys
 
+import pytest
 
+
+@pytest.mark.long
 def test_no_command_imports_pandas() -> None:
     script = (
         "import sys\n"

@@ -149,6 +149,7 @@ def _rows(type_: str, texts: list[str]) -> list[tuple[str, str]]:
     return [(value, lists[at % 4]) for at, value in enumerate(values + ["NULL"] * (count - len(values)))]
 
 
+@pytest.mark.long
 def test_a_dump_of_each_format_keeps_values_of_all_types(tmp_path: Path) -> None:
     columns = ", ".join(f"c{at} {type_}, a{at} {type_}[]" for at, type_ in enumerate(VALUES))
     rows = zip(*[_rows(type_, texts) for type_, texts in VALUES.items()], strict=True)

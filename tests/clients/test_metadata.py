@@ -32,6 +32,7 @@ def port() -> Iterator[int]:
     node.close()
 
 
+@pytest.mark.long
 @pytest.mark.skipif(shutil.which("psql") is None, reason="psql is not installed")
 def test_psql_describes_everything(port: int) -> None:
     """Each part of the file is a line that begins with \\ or has SQL, and what psql prints for it."""

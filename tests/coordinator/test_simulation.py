@@ -137,6 +137,7 @@ def calls_of(work: Callable[[], object]) -> int:
     return calls
 
 
+@pytest.mark.long
 def test_planning_takes_few_calls_per_range() -> None:
     ranges = 20_000
     world = World(7, stores=1000, ranges=ranges, zones=5)

@@ -9,6 +9,7 @@ import pytest
 from tests.env.heaps import CHECKS
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", CHECKS)
 def test_in_a_process_of_its_own(name: str) -> None:
     # The development mode overwrites freed memory, so that a use of it shows.

@@ -300,6 +300,7 @@ def test_a_node_does_not_renew_its_lease_while_an_answer_waits(monkeypatch: pyte
     simulate(body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("mode", "seed"), [("strict", 1), ("postgres", 2)])
 def test_writers_at_other_nodes_lose_no_row_and_no_entry(mode: str, seed: int) -> None:
     async def body(hosts: Hosts) -> None:

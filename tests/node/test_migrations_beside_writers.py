@@ -427,6 +427,7 @@ def test_in_strict_mode_a_migration_waits_for_row_locks_before_it_fences_their_h
     scenario(body, "strict")
 
 
+@pytest.mark.long
 def test_in_strict_mode_the_later_of_two_refreshes_is_repeated_or_fails():
     async def body(a, b, c, work):
         await a.all("INSERT INTO t SELECT generate_series(3, 10000), 0; CREATE MATERIALIZED VIEW v AS SELECT * FROM t")

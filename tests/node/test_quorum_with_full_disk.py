@@ -40,6 +40,7 @@ async def _run(host: Host, text: str) -> None:
         pass
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("gateway", [0, 1])
 def test_writes_fail_and_name_the_full_disk_while_reads_go_on(gateway: int) -> None:
     async def body(hosts: Hosts) -> None:
@@ -76,6 +77,7 @@ def test_a_busy_leader_keeps_its_lease_whenever_the_other_node_dies(pause_s: flo
     simulate(body)
 
 
+@pytest.mark.long
 def test_moves_that_failed_for_a_full_disk_are_repeated_once_it_has_room() -> None:
     async def body(hosts: Hosts) -> None:
         one, _, three = await _cluster(hosts)

@@ -99,6 +99,7 @@ async def leave_before_flush(node: Address) -> None:
         stream.socket.close()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_tls", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_a_client_that_leaves_is_a_lost_connection(has_tls: bool, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     certs = tmp_path / "certs" if has_tls else None

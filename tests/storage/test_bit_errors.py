@@ -108,6 +108,7 @@ def test_the_search_finds_a_bit_anywhere_in_its_part_of_a_block(size: int) -> No
         assert list(find_flips(flipped, xxhash.xxh3_64_intdigest(block) & 0xFFFFFFFF)) == [bit]
 
 
+@pytest.mark.long
 def test_a_flipped_bit_in_a_large_value_is_corrected(tmp_path: Path) -> None:
     value = random.Random(1).randbytes(270_000)
     with closing(RocksEngine.open(tmp_path, create=True)) as engine:

@@ -196,6 +196,7 @@ def rows_of_two_layouts(draw: st.DrawFn) -> tuple[dict[int, RowLayout], dict[byt
     return layouts, rows
 
 
+@pytest.mark.long
 @settings(few, max_examples=40)
 @given(rows_of_two_layouts())
 def test_folding_preserves_the_bytes_of_rows_of_any_type_and_layout(drawn: tuple[dict[int, RowLayout], dict[bytes, bytes]]) -> None:
@@ -223,6 +224,7 @@ def test_folding_preserves_the_bytes_of_rows_of_any_type_and_layout(drawn: tuple
 # ---- Zones --------------------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @few
 @given(columns_and_values(), st.data())
 def test_a_zone_map_never_excludes_a_row_within_the_bounds(

@@ -413,6 +413,7 @@ def test_reads_over_blocks_agree_with_a_plain_list_of_versions(program: list[tup
     _compare_plain_lists(history)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", seeds(quick=6, long=150))
 def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int) -> None:
     chance = random.Random(seed)

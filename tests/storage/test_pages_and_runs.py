@@ -153,6 +153,7 @@ def test_a_missing_page_of_any_run_is_an_error_but_not_in_an_older_snapshot(tabl
         after.release()
 
 
+@pytest.mark.long
 def test_scattered_rows_are_rewritten_a_few_times() -> None:
     """Rewriting each block for each batch would write the last rows 50 times."""
     table = Table(MemoryEngine(), 1_024)

@@ -83,6 +83,7 @@ def test_rows_round_trip_whole_and_in_part(data: st.DataObject) -> None:
             assert same_rows(codec.decode_columns(value, positions), [row[position] for position in positions])
 
 
+@pytest.mark.long
 @unhurried
 @given(st.data())
 def test_batch_encoding_equals_encoding_row_by_row(data: st.DataObject) -> None:
@@ -102,6 +103,7 @@ def test_batch_encoding_equals_encoding_row_by_row(data: st.DataObject) -> None:
     assert codec.encode_batch(whole.slice(1)) == values[1:]
 
 
+@pytest.mark.long
 @unhurried
 @given(st.data())
 def test_rows_of_several_layouts_decode_together(data: st.DataObject) -> None:

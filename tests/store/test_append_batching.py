@@ -77,6 +77,7 @@ def test_commands_with_pauses_go_to_all_followers_at_once() -> None:
     simulate(3, body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("before", [50, 57, 64, 71, 78, 85, 92])
 def test_the_death_of_the_quick_follower_pauses_commits_once_for_less_than_a_window(before: int) -> None:
     async def body(cluster: Cluster) -> None:

@@ -26,6 +26,7 @@ async def query(cluster: Cluster, store: Store) -> tuple[int, int]:
     return sum(selected_row_count(step.batch) for step in steps if step.batch is not None), len(steps)
 
 
+@pytest.mark.long
 def test_what_is_asked_for_is_read_again_once_writes_pause() -> None:
     async def body(cluster: Cluster) -> None:
         store = await filled(cluster)

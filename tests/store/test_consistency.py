@@ -122,6 +122,7 @@ def test_a_replica_that_most_contradict_is_made_anew(store_id: int, delete: bool
     simulate(3, body)
 
 
+@pytest.mark.long
 def test_a_pass_finds_it_without_being_asked_and_then_rests() -> None:
     async def body(cluster: Cluster) -> None:
         await filled(cluster)

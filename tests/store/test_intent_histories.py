@@ -184,6 +184,7 @@ async def total(desk: TxnDesk, gateway: Gateway) -> None:
     assert sum(balances) == BALANCE * len(ACCOUNTS), balances
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_no_money_is_made_or_lost(seed: int) -> None:
     chance = random.Random(seed)

@@ -37,6 +37,7 @@ def led(cluster: Cluster, range_ids: list[RangeId]) -> int:
     return sum(cluster.leaseholder(range_id) is not None for range_id in range_ids)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
 def test_very_many_ranges_elect_leaders_a_few_at_a_time(restarts: bool) -> None:
     async def body(cluster: Cluster) -> None:
@@ -131,6 +132,7 @@ def test_who_asks_for_all_of_very_many_ranges_gets_them_a_few_at_a_time() -> Non
     simulate(3, body, config=StoreConfig(wakes_per_s=WAKES_PER_S, wakes_wanted_per_s=WAKES_PER_S))
 
 
+@pytest.mark.long
 def test_very_many_idle_ranges_cost_what_one_costs() -> None:
     """B25: an idle cluster burns CPU.  Only stores exchange heartbeats, and idle ranges do nothing."""
     costs: list[list[float]] = []

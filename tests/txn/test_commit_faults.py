@@ -7,6 +7,7 @@ import random
 from collections import Counter
 
 import msgspec
+import pytest
 import trio
 
 from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError
@@ -142,6 +143,7 @@ def run(seed: int) -> Counter[str]:
     return one.seen
 
 
+@pytest.mark.long
 def test_every_history_is_strictly_serial() -> None:
     seen: Counter[str] = Counter()
     for seed in range(SEEDS):

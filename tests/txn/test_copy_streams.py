@@ -71,6 +71,7 @@ async def key_of(cluster: Cluster, number: int) -> bytes:
     return rows_of(table).key_of([number])
 
 
+@pytest.mark.long
 def test_leases_that_move_and_ranges_that_split_do_not_end_a_copy() -> None:
     done = {"lease moved": 0, "split": 0}
 

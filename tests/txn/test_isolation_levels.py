@@ -230,6 +230,7 @@ async def old_versions(cluster: Cluster) -> None:
         assert txn.describe().read_timestamp == second
 
 
+@pytest.mark.long
 def test_each_level_reads_and_checks_what_it_promises() -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()

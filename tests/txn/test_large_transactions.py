@@ -234,6 +234,7 @@ def test_savepoints_undo_what_was_flushed() -> None:
     on_nodes(body)
 
 
+@pytest.mark.long
 def test_many_random_writes_savepoints_and_flushes_give_what_a_dictionary_gives() -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()
@@ -415,6 +416,7 @@ def test_more_than_a_transaction_may_write_is_refused() -> None:
     on_nodes(body)
 
 
+@pytest.mark.long
 def test_statements_of_many_rows() -> None:
     async def body(cluster: Cluster) -> None:
         executor = cluster.of(cluster.hosts[0]).executor

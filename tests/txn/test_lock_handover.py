@@ -170,6 +170,7 @@ def test_a_lock_is_asked_for_again_only_if_it_is_stronger_or_was_released():
     placed(body)
 
 
+@pytest.mark.long
 def test_writers_of_hot_rows_neither_conflict_nor_wait_for_stale_locks_while_leases_move():
     async def write(cluster, host, until, waits):
         while (began := trio.current_time()) < until:

@@ -192,6 +192,7 @@ def test_a_read_without_a_timestamp_joins_the_snapshot_before_it_gives_its_lock_
     placed(body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_changed", [True, False])
 def test_the_leaseholder_moves_a_serializable_waiter_to_the_new_version(is_changed: bool) -> None:
     async def body(cluster: Cluster, counts: Counts) -> None:

@@ -4,12 +4,15 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Event
 
+import pytest
+
 import dsdb
 
 ROWS = 1_200
 ROUNDS = 4
 
 
+@pytest.mark.long
 def test_sums_are_of_whole_statements(tmp_path: Path) -> None:
     done = Event()
 

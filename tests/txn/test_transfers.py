@@ -200,6 +200,7 @@ class Bank:
         await self.audit(self.parts(self.hosts[0]))  # type: ignore[arg-type]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_no_money_comes_or_goes(seed: int) -> None:
     bank = Bank(seed)
