@@ -143,7 +143,10 @@ class LinkSimulation(Simulation):
                     await self.give_replica(desc, host)
                     with suppress(KvError):
                         await parts.router.send(desc.start_key, lambda now: TransferLeaseRequest(now.range_id, parts.identity.store_id))  # noqa: B023
-                    await trio.sleep(0.3)
+                    # The coordinator may soon move the lease on, for the balance.
+                    with trio.move_on_after(0.3):
+                        while not parts.store.holds_lease(desc.range_id):  # noqa: ASYNC110 (no event to wait for)
+                            await trio.sleep(0.01)
 
     async def give_replica(self, desc: RangeDescriptor, host: Host) -> None:
         """Move a replica of a range to a host, unless it has one.  Its leaseholder sends the Raft snapshot."""
