@@ -6,7 +6,6 @@ Invariants:
 - All replies for a span together have every version with after < ts ≤ until, once.  None will be added later: the leaseholder treats the
   span as read at `until`.
 - If garbage collection may have removed such a version, the answer is BelowThreshold, never a gap.
-- Nodes of the first release do not know this request, so it is sent as an RPC method of its own.  They refuse that without harm.
 """
 
 import msgspec

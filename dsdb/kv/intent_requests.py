@@ -178,10 +178,7 @@ class LayBlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class LayChangesRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Lay the rows of a columnar block as one block intent, wherever their keys lie (rule 48).  The reply is a LayChangesReply.
-
-    Nodes of dsdb 0.1 do not know this request.
-    """
+    """Lay the rows of a columnar block as one block intent, wherever their keys lie (rule 48).  The reply is a LayChangesReply."""
 
     range_id: RangeId
     block: LayBlockRequest

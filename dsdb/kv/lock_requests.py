@@ -63,7 +63,7 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Lock keys, then read them.
 
     The reply is a LockedReadReply or a NewerReply.  The error is LockNotAvailable if a key stays locked, or the wait is the
-    victim of a deadlock.  Nodes of dsdb 0.1 ignore the fields from `mode` on.
+    victim of a deadlock.
     """
 
     range_id: RangeId
@@ -80,7 +80,7 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     wait_s: float = 1.0
     """Longest wait for all locks."""
     may_cut: bool = False
-    """If the values are large, the reply may have only the first ones.  Nodes of the first release ignore this."""
+    """If the values are large, the reply may have only the first ones."""
     mode: LockMode = LockMode.UPDATE
     savepoint: int = 0
     """The attempt's latest savepoint, for `UnlockRequest.after`."""
@@ -144,7 +144,7 @@ class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     range_id: RangeId
     attempts: tuple[AttemptId, ...]
     after: int | None = None
-    """Only undo what was locked after this savepoint.  Nodes of dsdb 0.1 would release all."""
+    """Only undo what was locked after this savepoint."""
     keys: tuple[bytes, ...] = ()
     keys_after: int = 0
     """If there are keys, only undo what was locked at these after this savepoint.  `after` is NO_SAVEPOINT then, for older nodes."""

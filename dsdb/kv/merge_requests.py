@@ -14,8 +14,6 @@ Invariants:
   frozen by it.  So a left range that does not know the attempt of a frozen range has merged it, and never gives it up.
 - BEGIN, FREEZE and UNFREEZE raise a generation that the attempt names.  So a late copy of a request has no effect.
 - Whoever finds an attempt that nobody pursues gives it up.  Each step may be repeated, by several nodes at a time.
-
-Nodes of the first release know neither the requests nor the commands.
 """
 
 import enum

@@ -48,11 +48,11 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     any_replica: bool = False
     """Read the past at `ts`.  A replica without the lease may answer, too, if the timestamp is resolved there (rule 23)."""
     may_cut: bool = False
-    """If the values are large, the reply may have only the first ones.  Nodes of the first release ignore this."""
+    """If the values are large, the reply may have only the first ones."""
     sequence: int | None = None
-    """The attempt's flushed writes above this sequence are hidden (rule 35).  Older nodes ignore this."""
+    """The attempt's flushed writes above this sequence are hidden (rule 35)."""
     lookups: Lookups | None = None
-    """Which keys the gateway will read next, given these rows.  Older nodes ignore this."""
+    """Which keys the gateway will read next, given these rows."""
 
 
 class ReadAhead(msgspec.Struct, frozen=True, array_like=True):
@@ -89,7 +89,7 @@ class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     sequence: int | None = None
     """As in ReadRequest."""
     more: tuple[tuple[Span, int, bool], ...] = ()
-    """Span, `rows_max` and `reverse` of further scans, which share `bytes_max`.  Older nodes ignore this."""
+    """Span, `rows_max` and `reverse` of further scans, which share `bytes_max`."""
     only_keys: bool = False
     """Whether the values in the reply may be empty, which saves building them from blocks."""
     lookups: Lookups | None = None
