@@ -31,7 +31,7 @@ from dsdb.txn.port_errors import (
     port_error,
 )
 from dsdb.txn.sampling import TxnSample
-from dsdb.txn.sender import Sender
+from dsdb.txn.sender import PATIENCE_S, Sender
 
 WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
@@ -204,6 +204,11 @@ class TxnWrites(msgspec.Struct, eq=False):
     def _free_memory(self) -> None:
         if self._holding is not None:
             self._holding.close()
+
+    @property
+    def has_waited_long(self) -> bool:
+        """Whether it has spent most of its patience on ranges or an oracle that did not answer."""
+        return self._sender.patience_s < PATIENCE_S / 2
 
     @property
     def has_flushed(self) -> bool:

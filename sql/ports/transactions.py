@@ -327,6 +327,10 @@ class Transaction(Protocol):
         """Whether the write buffer is full, so that `flush` is due.  Check it after each of many writes."""
 
     @property
+    def has_waited_long(self) -> bool:
+        """Whether it has spent most of its patience on ranges or an oracle that did not answer."""
+
+    @property
     def has_flushed(self) -> bool:
         """Whether writes were stored before the commit, so that an end without commit needs `rollback`."""
 

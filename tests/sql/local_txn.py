@@ -225,7 +225,7 @@ class LocalTransaction:
         self._read_ts = newer
 
     is_full = False
-    has_flushed = False
+    has_flushed = has_waited_long = False
 
     async def wait_for_large(self) -> None:
         """Return at once: there are no large transactions here."""

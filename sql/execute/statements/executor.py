@@ -17,6 +17,7 @@ Invariants:
 Not here: time limits and cancellation, which the session handles.
 """
 
+import math
 import re
 from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 from functools import partial
@@ -79,6 +80,7 @@ from dsdb.sql.ports.transactions import (
     DeadlineExceededError,
     PortError,
     StatementRetryError,
+    Transaction,
     TransactionLateError,
     TransactionRetryError,
     WriteBlockedError,
@@ -92,6 +94,8 @@ from dsdb.storage.timestamp import Timestamp
 
 ATTEMPTS_MAX = 20
 """Attempts at a statement.  After the last one the client gets 40001."""
+_RENEW_AFTER_OUTAGE_S = 4.0
+"""Time for a new lease after an attempt has waited long for ranges.  It covers a fail-over, but not a second outage."""
 _PAUSE_SECONDS = 0.001
 """Back-off after the first conflict.  It doubles with each further one, up to the maximum."""
 _PAUSE_SECONDS_MAX = 0.1
@@ -237,7 +241,7 @@ class StatementExecutor:
                 if isinstance(error, FencedTableError):
                     await self._services.catalogs.wait_unfenced(error.table_id)
                 elif isinstance(error, DeadlineExceededError):
-                    await self._services.catalogs.renew()
+                    await _renew_lease(services, txn)
                 else:
                     has_conflicted = True
                     await trio.sleep(min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX))
@@ -372,6 +376,14 @@ async def _commit_with_channels(execution: Execution, plan: Plan) -> None:
         if plan.is_reading:
             await execution.check_and_release_catalog()
         await notify_alone(execution.session, execution.services, execution.txn)
+
+
+async def _renew_lease(services: Services, txn: Transaction) -> None:
+    """Renew the catalogue's lease for another attempt.  Raises CannotConnectNowError, soon if the last attempt has waited out an outage."""
+    with trio.move_on_after(_RENEW_AFTER_OUTAGE_S if txn.has_waited_long else math.inf) as waiting:
+        await services.catalogs.renew()
+    if waiting.cancelled_caught:
+        raise CannotConnectNowError("the cluster did not answer in time", hint="Connect to another node of the cluster, or try again.")
 
 
 async def _commit_writes(execution: Execution) -> None:
