@@ -28,7 +28,7 @@ RARE_INGESTS = (
     "txn: blocks",
     "rare: block intent not laid, as there was something",
     "rare: block intent laid above what was read",
-    "rare: block intent asked for twice",
+    "rare: changes asked for twice",
     "rare: block intent laid after its transaction was aborted",
     "rare: block intent met by a reader",
     "rare: block intent met by a writer",
@@ -129,7 +129,7 @@ class IngestEvents:
                 self._count("block intent laid after its transaction was aborted", request.meta.attempt in self._aborted)
             else:
                 assert isinstance(decided, LayBlockReply)
-                self._count("block intent not laid, as there was something" if decided.ts is None else "block intent asked for twice")
+                self._count("block intent not laid, as there was something", decided.ts is None)
             return decided
 
         return wrapped

@@ -18,7 +18,7 @@ from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, 
 _FIRST_OID = 8_000
 _WITH_UNDERSCORE = (
     "date", "time", "timetz", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr",
-    "hstore", "ltree", "lquery",
+    "hstore", "ltree", "lquery", "txid_snapshot",
 )  # fmt: skip
 """Types whose functions are named like `date_in`, as are those of all pseudo-types and network addresses."""
 _WITH_MODIFIER = re.compile(r"any\w*range|array|bit|bpchar|domain|halfvec|interval|(multi)?range|numeric|record|time\w*|var\w+|vector")
