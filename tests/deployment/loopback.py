@@ -1,6 +1,7 @@
 """Ports and processes on this machine, for tests of deployments."""
 
 import contextlib
+import random
 import socket
 import time
 from collections.abc import Callable
@@ -9,9 +10,13 @@ PATIENCE_S = 60.0
 
 
 def free_ports(count: int) -> list[int]:
-    """Return different ports that nobody uses now."""
-    with contextlib.ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
+    """Return different ports that nobody uses now.  They lie below those that the kernel may give to another socket meanwhile."""
+    ports: set[int] = set()
+    while len(ports) < count:
+        port = random.SystemRandom().randrange(10_000, 20_000)
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            ports.add(port)
+    return sorted(ports)
 
 
 def wait_until(condition: Callable[[], object]) -> None:
