@@ -14,10 +14,12 @@ from dsdb.cli.migrate.checksums import TableComparison
 from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.servers import Server, ServerError
 from tests.cluster.browser import CHROMIUM, Browser
+from tests.migrate import test_command
 from tests.migrate.databases import migrate_command, run, wait_until
-from tests.migrate.test_command import NOTES, PATIENT, WRITE, Move, move, refuses_writes, servers  # noqa: F401
+from tests.migrate.test_command import NOTES, PATIENT, WRITE, Move, refuses_writes
 
-# ruff: noqa: F811
+move, servers = test_command.move, test_command.servers
+"""Fixtures."""
 
 pytestmark = pytest.mark.long
 
