@@ -20,9 +20,9 @@ from dsdb.env import Address
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.statements.executor import StatementExecutor
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.types.sql_type import BIGINT, BYTEA, UNKNOWN
 
 READ_GOAL_S = 0.3

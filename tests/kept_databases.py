@@ -8,8 +8,8 @@ import tempfile
 from collections import defaultdict
 from pathlib import Path
 
-from dsdb.sql.execute.engine import query_engine
-from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
+from dsdb.sql.duckdb.engine import query_engine
+from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
 
 KEPT_MAX = 3
 """Most databases to keep for the same limits."""

@@ -35,15 +35,15 @@ from dsdb.sql.catalog.locales import check_template
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
+from dsdb.sql.ddl.objects.ownership import check_changes
+from dsdb.sql.ddl.schema.objects.schemas import add_database
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, InvalidParameterError, ObjectInUseError, SqlError
-from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.context.as_of import past_timestamp
-from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.objects.ownership import check_changes
-from dsdb.sql.execute.routines.python.trust import untrusted_warnings
-from dsdb.sql.execute.schema.objects.schemas import add_database
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.ports.transactions import PortError, Transaction
+from dsdb.sql.routines.python.trust import untrusted_warnings
+from dsdb.sql.session.context.as_of import past_timestamp
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp
 
 SETTLE_TRIES = 150

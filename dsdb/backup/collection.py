@@ -14,8 +14,8 @@ from dsdb.backup.manifest import MANIFEST, OF_DATABASE, SCHEDULED, UNFINISHED, t
 from dsdb.backup.placing import warning
 from dsdb.backup.threads import UndefinedFileError
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT
 from dsdb.storage.timestamp import Timestamp, to_milliseconds

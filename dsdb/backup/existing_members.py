@@ -9,9 +9,9 @@ Not here: the fields of composite types, which `placing` compares in the columns
 
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.ddl.schema.objects.routines import check_replacement
 from dsdb.sql.errors import DatatypeMismatchError, SqlError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
-from dsdb.sql.execute.schema.objects.routines import check_replacement
 
 
 def check_domain(saved: DomainDescriptor, existing: DomainDescriptor) -> None:

@@ -24,9 +24,7 @@ from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
 from dsdb.sql.catalog.temporary import TemporaryRows, is_listed, list_rows, unlist
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, ObjectNotInStateError
-from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.statements.discard import discard_rows
 from dsdb.sql.execute.writes.block_ingest import open_blocks
 from dsdb.sql.execute.writes.ordered_rows import Ordered, values_of
 from dsdb.sql.ports.cluster import ImportJob
@@ -38,6 +36,8 @@ from dsdb.sql.ports.transactions import (
     Transaction,
     TransactionRetryError,
 )
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.statements.discard import discard_rows
 from dsdb.sql.table.index_table import index_tables, is_inverted
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.storage.keys import Span, index_prefix, prefix_span

@@ -26,9 +26,9 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import DataCorruptedError, SqlError, UndefinedObjectError
-from dsdb.sql.execute.catalog_views.create_database import CreateStatement, of_tables
-from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.pg_catalog.create_database import CreateStatement, of_tables
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
 

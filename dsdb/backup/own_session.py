@@ -4,11 +4,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backups import RestoreStep
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 
 
 class OwnSession:

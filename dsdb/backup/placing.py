@@ -40,6 +40,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right, RoleDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.texts import with_new_labels
+from dsdb.sql.ddl.objects.type_owners import give_types
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateTableError,
@@ -51,8 +52,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     UndefinedTableError,
 )
-from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.objects.type_owners import give_types
+from dsdb.sql.session.state.result import Notice
 from dsdb.sql.types.enum_labels import EnumLabels
 
 _PartT = TypeVar("_PartT", bound=Part)

@@ -45,6 +45,10 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
+from dsdb.sql.ddl.objects.ownership import check_changes
+from dsdb.sql.ddl.schema.table_changes.index_correction import correct_index
+from dsdb.sql.ddl.schema.table_changes.index_fill import load_index
+from dsdb.sql.ddl.schema.table_changes.work_parts import BlockParts, OnlineParts
 from dsdb.sql.errors import (
     DataCorruptedError,
     DuplicateDatabaseError,
@@ -54,17 +58,13 @@ from dsdb.sql.errors import (
     SqlError,
     UndefinedTableError,
 )
-from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.objects.ownership import check_changes
-from dsdb.sql.execute.routines.python.trust import check_restored
-from dsdb.sql.execute.schema.table_changes.index_correction import correct_index
-from dsdb.sql.execute.schema.table_changes.index_fill import load_index
-from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts, OnlineParts
-from dsdb.sql.execute.sequences.counting import counting_of
 from dsdb.sql.execute.writes.bulk_changes import open_changes
 from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.sql.ports.cluster import ImportJob
+from dsdb.sql.routines.python.trust import check_restored
+from dsdb.sql.sequences.counting import counting_of
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted

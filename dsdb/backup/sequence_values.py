@@ -14,8 +14,8 @@ from dsdb.backup.manifest import WRITTEN_AT, Manifest, TableFile
 from dsdb.backup.table_files import TableFileWriter, read_rows
 from dsdb.backup.threads import in_thread
 from dsdb.sql.catalog.sequence_rows import sequence_value_key
-from dsdb.sql.execute.context.services import Services
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.types.sql_type import BIGINT, BYTEA
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp

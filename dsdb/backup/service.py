@@ -1,4 +1,4 @@
-"""Runs the statements about backups at their node (`dsdb.sql.execute.context.services.BackupService`).
+"""Runs the statements about backups at their node (`dsdb.sql.session.context.services.BackupService`).
 
 Invariants:
 - Only a superuser makes the node use its own files, keys or network.  Others give a URL with their own keys.
@@ -34,12 +34,12 @@ from dsdb.sql.errors import (
     SqlError,
     WrongObjectTypeError,
 )
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.context.as_of import moment_of
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest, BackupStatement, ListBackupsStatement, RestoreStatement
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.as_of import moment_of
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT
 from dsdb.storage.encryption.secret_key import read_key_file

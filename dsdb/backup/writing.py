@@ -56,13 +56,13 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
-from dsdb.sql.execute.catalog_views.create_database import create_statements, of_tables
-from dsdb.sql.execute.context.as_of import past_timestamp
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.transfer.backups import BackupStatement
+from dsdb.sql.pg_catalog.create_database import create_statements, of_tables
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.as_of import past_timestamp
+from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp, from_milliseconds

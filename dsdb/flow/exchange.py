@@ -36,8 +36,8 @@ from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import Method, MethodKind, RpcError
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.ports.stage_reports import FragmentCounts
 from dsdb.sql.ports.transactions import PartitionOrder, SideTable
 from dsdb.sql.python.vector_functions import VectorFunction

@@ -23,9 +23,9 @@ from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.flow.scanning import Piece, Scanner, ScanSource, input_table
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.rpc import Method, MethodKind
+from dsdb.sql.duckdb.engine.column_calls import with_calls
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.engine.column_calls import with_calls
-from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.ports.stage_reports import FragmentCounts
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.storage.timestamp import Timestamp

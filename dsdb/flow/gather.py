@@ -35,8 +35,8 @@ from dsdb.kv.ids import NodeId, StoreId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost, RpcError
+from dsdb.sql.duckdb.engine.python_functions import calls_functions
 from dsdb.sql.errors import InternalError
-from dsdb.sql.execute.engine.python_functions import calls_functions
 from dsdb.sql.ports.stage_reports import NO_REPORTS, FragmentCounts, StageReport
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import ExchangeBrokenError, ExchangeStage, LeafStage, PartitionedLeaf, RangeUnavailableError, Transaction

@@ -19,9 +19,10 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.takeovers import SILENT_S, LastBeats
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.locks.keeper import HOLD_S, POLL_S, ROUND_TARGETS_MAX
-from dsdb.sql.execute.locks.lock_rows import (
+from dsdb.sql.ports.transactions import PortError, Transaction
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.locks.keeper import HOLD_S, POLL_S, ROUND_TARGETS_MAX
+from dsdb.sql.session.locks.lock_rows import (
     LeaseId,
     LockLease,
     Target,
@@ -33,7 +34,6 @@ from dsdb.sql.execute.locks.lock_rows import (
     read_queues,
     with_grants,
 )
-from dsdb.sql.ports.transactions import PortError, Transaction
 
 log = logging.getLogger("dsdb.jobs")
 

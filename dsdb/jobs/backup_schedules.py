@@ -23,12 +23,12 @@ from dsdb.jobs.job_loop import WHY_CHARS_MAX, Claim, JobLoop
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.errors import QueryCanceledError, SqlError, UndefinedObjectError
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.cron import read_cron
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds

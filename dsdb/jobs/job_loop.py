@@ -23,8 +23,8 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.takeovers import BEAT_S, LastBeats
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.context.services import Services
 from dsdb.sql.ports.transactions import PortError, Transaction, TransactionRetryError
+from dsdb.sql.session.context.services import Services
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 log = logging.getLogger("dsdb.jobs")

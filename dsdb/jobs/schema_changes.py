@@ -18,10 +18,10 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, delete_old_jobs, put_job, schema_job, schema_jobs
+from dsdb.sql.ddl.schema.table_changes.online_change import BEAT_S, OnlineChange
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.schema.table_changes.online_change import BEAT_S, OnlineChange
 from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.session.context.services import Services
 from dsdb.storage.timestamp import Timestamp
 
 log = logging.getLogger("dsdb.jobs")

@@ -24,7 +24,6 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, node_of_attempt
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
-from dsdb.sql.execute.connection.conflicts import RecentCommits
 from dsdb.sql.ports.cluster import (
     PIDS_OF_NODE,
     AuditEvent,
@@ -41,6 +40,7 @@ from dsdb.sql.ports.cluster import (
 from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import LockStrength, RangeUnavailableError
+from dsdb.sql.session.state.conflicts import RecentCommits
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Party, pid_of, session_party

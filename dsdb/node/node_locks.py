@@ -13,11 +13,11 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.oracle import OracleClient
 from dsdb.rpc import Method, MethodKind, NotSent, Peers, RpcError
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.locks.keeper import Blocking
-from dsdb.sql.execute.locks.lock_rows import SessionLock, Target
-from dsdb.sql.execute.locks.session_locks import SessionLocks
-from dsdb.sql.execute.schema.writers import session_locks
+from dsdb.sql.ddl.schema.writers import session_locks
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.locks.keeper import Blocking
+from dsdb.sql.session.locks.lock_rows import SessionLock, Target
+from dsdb.sql.session.locks.session_locks import SessionLocks
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Blockers, session_party
 
@@ -37,7 +37,7 @@ async def serve_session_locks(services: Services, table_ids: Sequence[int] | Non
 
 
 class NodeLocks:
-    """Runs the keeper and the jobs of locks.  Implements `dsdb.sql.execute.locks.keeper.LockSignals`."""
+    """Runs the keeper and the jobs of locks.  Implements `dsdb.sql.session.locks.keeper.LockSignals`."""
 
     def __init__(
         self,

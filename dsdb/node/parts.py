@@ -80,11 +80,11 @@ from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
 from dsdb.sql.bind.definitions.needed_format import format_of_texts
 from dsdb.sql.catalog.leases import CatalogLeases
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.engine.python_pool import WorkerPool
-from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
-from dsdb.sql.execute.statements.executor import StatementExecutor
+from dsdb.sql.duckdb.engine.python_pool import WorkerPool
+from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig
 from dsdb.tls.credentials import NodeCredentials

@@ -1,6 +1,6 @@
 """Connects sequences to the cluster: their issuer is the node that issues timestamps, and other nodes call it.
 
-Not here: the issuer and its clients (`dsdb.sql.execute.sequences`).
+Not here: the issuer and its clients (`dsdb.sql.sequences`).
 """
 
 import enum
@@ -16,8 +16,8 @@ from dsdb.oracle import OracleClient
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.sequences.issuer import NO_LEASE, NotIssuerError, SequenceIssuer, SequenceRequest, SetRequest, TakeRequest
 from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
+from dsdb.sql.sequences.issuer import NO_LEASE, NotIssuerError, SequenceIssuer, SequenceRequest, SetRequest, TakeRequest
 from dsdb.store.store import Store
 
 CALL_TIMEOUT_S = 2.0

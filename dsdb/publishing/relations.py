@@ -29,12 +29,12 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.object_ids import object_oid, type_oid
 from dsdb.sql.catalog.published_tables import FULL_IDENTITY, identity_columns
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
-from dsdb.sql.execute.catalog_views.pg_catalog.names import write_object
-from dsdb.sql.execute.catalog_views.pg_catalog.object_identities import row_with
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.connection.setting_values import Settings
-from dsdb.sql.execute.context.services import Execution, Services
+from dsdb.sql.pg_catalog.postgres.names import write_object
+from dsdb.sql.pg_catalog.postgres.object_identities import row_with
+from dsdb.sql.pg_catalog.postgres.shown import Shown
+from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.session.state.setting_values import Settings
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.types.named_objects import object_conversion

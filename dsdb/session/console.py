@@ -16,9 +16,9 @@ from dsdb.session.native.answer import closing
 from dsdb.session.session import Admission, Session
 from dsdb.session.web_client import APPLICATION, WebClient, checkable
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.text_format import format_text

@@ -40,14 +40,14 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
 )
 from dsdb.sql.errors.timeouts import IdleSessionError, TransactionTimeoutError
-from dsdb.sql.execute.connection.client_inputs import NO_INPUTS
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Services
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SenderInfo, SessionInfo
 from dsdb.sql.ports.counters import Counters
 from dsdb.sql.ports.transaction_status import TransactionStatus
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.state.client_inputs import NO_INPUTS
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
 
 _LOG = logging.getLogger(__name__)
 

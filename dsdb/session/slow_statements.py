@@ -11,9 +11,9 @@ from collections.abc import Sequence
 import msgspec
 import trio
 
-from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import SlowStatementInfo
+from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.types.text_format import format_text
 
 SLOW_S = 0.1

@@ -19,9 +19,9 @@ import msgspec
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import StatementInfo
+from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX, Fingerprint, scan
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, written
 from dsdb.sql.types.text_format import format_text

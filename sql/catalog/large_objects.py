@@ -8,7 +8,7 @@
 These are ordinary tables.  So transactions, backups, templates and reads of the past need to know nothing of large objects, and
 their columns of REGROLE follow the roles into another cluster.
 
-Not here: reading and writing them (`dsdb.sql.execute.large_objects`).
+Not here: reading and writing them (`dsdb.sql.large_objects`).
 """
 
 from collections.abc import Iterable, Mapping

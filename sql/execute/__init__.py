@@ -1,1 +1,1 @@
-"""Runs statements.  Its folders are floors, from `statements` at the top down to `connection` (tests/house_rules.py has their order)."""
+"""Runs the plans of queries and writes: `plans` compiles them from `operators` and the steps in `writes`."""

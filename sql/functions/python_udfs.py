@@ -10,7 +10,7 @@ where both agree: `(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END
 Invariants:
 - A UDF is immutable: the engine can call it once for equal arguments, or during planning.
 
-Not here: registering UDFs with the engine, and converting arrays (`dsdb.sql.execute.engine.python_functions`).
+Not here: registering UDFs with the engine, and converting arrays (`dsdb.sql.duckdb.engine.python_functions`).
 """
 
 import re

@@ -4,7 +4,7 @@ Invariants:
 - A transaction keeps only the first of equal notifications.
 - The commands belong to an attempt, as its writes do: a rollback to a savepoint drops the later ones, and a new attempt has none.
 
-Not here: the listeners (`dsdb.sql.execute.connection.listeners`), and the way between nodes (`dsdb.txn.notifications`).
+Not here: the listeners (`dsdb.sql.session.state.listeners`), and the way between nodes (`dsdb.txn.notifications`).
 """
 
 from typing import NamedTuple

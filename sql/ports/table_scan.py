@@ -42,7 +42,7 @@ class TableScan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ColumnCall(msgspec.Struct, frozen=True, array_like=True):
-    """A call that adds a column to a scan (`dsdb.sql.execute.engine.column_calls`).
+    """A call that adds a column to a scan (`dsdb.sql.duckdb.engine.column_calls`).
 
     name: of that column; function: the key of an overload with `on_columns`; arguments: datums, and None in the place of `column`.
     is_certain: it fails for no row, so the query relies on its results.

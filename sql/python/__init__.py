@@ -2,5 +2,5 @@
 
 A worker imports this package, so it imports little.
 
-Not here: the node's side (`dsdb.sql.execute.routines.python`), the worker's side (`dsdb.worker`).
+Not here: the node's side (`dsdb.sql.routines.python`), the worker's side (`dsdb.worker`).
 """

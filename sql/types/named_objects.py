@@ -1,6 +1,6 @@
 """Converts the values of regclass and the types like it between oids and names, also within arrays and rows.
 
-Not here: the names themselves, which only a session's catalogue knows (`dsdb.sql.execute.catalog_views.pg_catalog.names`).
+Not here: the names themselves, which only a session's catalogue knows (`dsdb.sql.pg_catalog.postgres.names`).
 """
 
 from collections.abc import Callable

@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 
-from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.types.sql_type import TypeName
 from tests.differential.edges import is_left_out, is_newer_number
 from tests.differential.evaluators import REFUSED, STATEMENT_EXPRESSIONS, Answer, ByKey, Cell, Constants, InPostgres, OverRows, Tables

@@ -24,8 +24,8 @@ from dsdb.sql.bind.render import engine_output, render
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.types.sql_type import INT, SqlType, TypeName

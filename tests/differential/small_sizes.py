@@ -19,10 +19,10 @@ from unittest import mock
 
 from dsdb.flow import fragment, local_scan, scanning
 from dsdb.node import parts
-from dsdb.sql.execute.engine import query_engine
+from dsdb.sql.ddl.schema.table_changes import table_change
+from dsdb.sql.duckdb.engine import query_engine
 from dsdb.sql.execute.engine_queries import local_semi_joins
 from dsdb.sql.execute.operators import bulk_limits, scans
-from dsdb.sql.execute.schema.table_changes import table_change
 from dsdb.sql.plan.engine.select import BroadcastPlans, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.ports.table_scan import TableScan

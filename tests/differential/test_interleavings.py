@@ -6,9 +6,9 @@ import pytest
 import trio
 
 from dsdb.kv.requests import TransferLeaseRequest
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.session.state.session_state import SessionState
 from tests.differential.interleavings import SESSIONS, Script, on_postgres, outcome_of, play_all, scripts, written
 from tests.differential.postgres import NoPostgresError, run_postgres
 from tests.sim.rare_events import _in_the_loop

@@ -17,7 +17,7 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.jobs import job_loop
 from dsdb.jobs.change_feeds import feed_run
-from dsdb.sql.execute.admin import feed_commands
+from dsdb.sql.admin import feed_commands
 
 
 class Receiver(ThreadingHTTPServer):

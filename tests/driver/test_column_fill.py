@@ -9,8 +9,8 @@ import trio
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.driver.errors import IntegrityError
+from dsdb.sql.ddl.schema.table_changes import column_fill, index_fill
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.schema.table_changes import column_fill, index_fill
 from dsdb.txn.block_writer import BlockWriter
 
 ROWS = 2_100

@@ -13,7 +13,7 @@ from dsdb.driver.connection import Connection
 from dsdb.driver.parameters import executemany, pipelines
 from dsdb.session.native import runs
 from dsdb.sql.execute.plans import point_runs
-from dsdb.sql.execute.statements import executemany as next_runs
+from dsdb.sql.statements import executemany as next_runs
 from tests.seeds import seeds
 
 KEYS = 24

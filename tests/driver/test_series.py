@@ -8,7 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.execute.sequences.client import Sequences
+from dsdb.sql.sequences.client import Sequences
 
 ROWS = 20_000_000
 GROWTH_BYTES_MAX = 400 << 20

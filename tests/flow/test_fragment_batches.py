@@ -11,7 +11,7 @@ from dsdb.flow.fragment import FragmentOutput, FragmentRequest, FragmentRunner
 from dsdb.flow.older_nodes import RemoteScanner
 from dsdb.flow.scanning import BATCH_BYTES, Piece
 from dsdb.kv.ids import RangeId
-from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.storage.datum import Kind

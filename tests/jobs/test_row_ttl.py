@@ -10,7 +10,7 @@ from dsdb.env import Address
 from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
 from dsdb.node.http.metrics import metrics
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.sim.node_clients import all_rows
 

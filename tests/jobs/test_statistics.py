@@ -18,7 +18,7 @@ from dsdb.kv.ids import RangeId
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import prefix_span, system_key
 

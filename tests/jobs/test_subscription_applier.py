@@ -17,9 +17,9 @@ from dsdb.postgres_client import pgoutput
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.jobs.subscriptions import Progress, SubscribedTable, all_progress, put_row
 from dsdb.sql.errors import ProtocolViolationError, SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.publishers import SourceError
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
 INT4, INT8, TEXT = 23, 20, 25

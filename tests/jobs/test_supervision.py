@@ -12,7 +12,7 @@ from dsdb.env.tasks import BackgroundTasks, Work
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statistics.gathering import Gathering
 from dsdb.storage.keys import decode_id, prefix_span, system_key
 

@@ -11,8 +11,8 @@ from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs import table_growth
 from dsdb.jobs.table_growth import TableGrowth, TableSize
 from dsdb.node.node import Node
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.ports.transactions import RangeUnavailableError
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.keys import system_key
 from tests.jobs.test_statistics import another_gateway, execute, on_a_node, table
 

@@ -18,8 +18,8 @@ from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import RpcError
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import StorageError

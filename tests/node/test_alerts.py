@@ -14,7 +14,7 @@ from dsdb.env import Address
 from dsdb.session.console import ConsoleRequest, ConsoleText
 from dsdb.session.web_client import WebClient
 from dsdb.sql.catalog.jobs.subscriptions import Report, Subscription, put_row
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import DiskFullError
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until

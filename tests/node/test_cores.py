@@ -6,7 +6,7 @@ import trio
 from dsdb.env import Address
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
-from dsdb.sql.execute.engine.query_engine import EngineLimits
+from dsdb.sql.duckdb.engine.query_engine import EngineLimits
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from dsdb.sql.errors import UndefinedTableError
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.session.context.services import Execution
 from dsdb.txn import KvTransaction
 from tests.node.hosts import simulate
 from tests.node.test_advisory_locks import Background, state_of, two_nodes

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from dsdb.env import Address
-from dsdb.sql.execute.connection import listeners
+from dsdb.sql.session.state import listeners
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.txn import transaction
 from dsdb.txn.notifications import delivery, removal, rows, sending

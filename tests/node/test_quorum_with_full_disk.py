@@ -6,7 +6,7 @@ import trio
 from dsdb.env import Address
 from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.sql.errors import CannotConnectNowError, UnknownOutcomeError
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import DiskFullError
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until

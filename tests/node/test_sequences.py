@@ -13,10 +13,10 @@ from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.sequence_rows import Position, sequence_value_key
 from dsdb.sql.errors import UnknownOutcomeError
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.sequences.counting import Counting, SequenceLimitError
-from dsdb.sql.execute.sequences.issuer import AHEAD_MIN, SequenceRequest
 from dsdb.sql.ports.transactions import AmbiguousCommitError
+from dsdb.sql.sequences.counting import Counting, SequenceLimitError
+from dsdb.sql.sequences.issuer import AHEAD_MIN, SequenceRequest
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from tests.node.hosts import Host, Hosts, copied, has_replicas, simulate, until
 from tests.sim.node_clients import all_rows

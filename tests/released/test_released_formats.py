@@ -18,7 +18,7 @@ import dsdb
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.released import catalog_format
 from dsdb.sql.catalog.roles import Grant, Right
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage import formats
 from tests.released.test_released import RELEASES, name_of

@@ -11,14 +11,14 @@ from sqlglot import exp
 
 from dsdb.session import SessionLimits, SessionServer, StatementPort
 from dsdb.sql import errors
-from dsdb.sql.execute.connection.journal import Journal
-from dsdb.sql.execute.connection.open_transaction import OpenTransaction
-from dsdb.sql.execute.connection.result import Notice, Parameter, Result
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transaction_status import Begin
 from dsdb.sql.resources.memory_budget import MemoryBudget
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
+from dsdb.sql.session.state.journal import Journal
+from dsdb.sql.session.state.open_transaction import OpenTransaction
+from dsdb.sql.session.state.result import Notice, Parameter, Result
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, TypeName
 from tests.sql.local_txn import LocalStore
 

@@ -11,8 +11,8 @@ from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
 from dsdb.kv.requests import NodeCommitRequest
 from dsdb.protocol.messages import Cancel
 from dsdb.rpc import ReplyLost
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.timestamp import from_milliseconds
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")

@@ -12,7 +12,7 @@ from test_direct_runs import in_scene
 
 import dsdb
 from dsdb.node.http.metrics import metrics
-from dsdb.sql.execute.context import services
+from dsdb.sql.session.context import services
 
 TOUCH = "UPDATE shelves SET n = n + 1 WHERE id = 1"
 VISIT = "INSERT INTO visits (shelf) SELECT id FROM shelves WHERE id = 1"

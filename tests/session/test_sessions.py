@@ -31,7 +31,7 @@ from dsdb.protocol.messages import (
     encode_message,
 )
 from dsdb.session import SessionLimits, SessionServer
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import TypeName
 
 HELLO = Hello(user="u", database="d")

@@ -5,8 +5,8 @@ import json
 import trio
 
 from dsdb.session.slow_statements import ENTRIES_MAX, PARAMETER_CHARS_MAX, SlowStatements
-from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.ports.cluster import SlowStatementInfo
+from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.types.sql_type import INT, TEXT
 
 HOUR_US = 3_600_000_000

@@ -8,10 +8,10 @@ import trio
 import trio.testing
 
 from dsdb.session.statement_slots import LIMIT_MIN, WAIT_S, OverloadedError, StatementSlots
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.ports.transaction_status import Begin
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.session.state.session_state import SessionState
 
 [SELECT] = parse_statements("SELECT 1")
 [SHOW] = parse_statements("SHOW JOBS")

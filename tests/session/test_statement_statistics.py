@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from dsdb.session.statement_statistics import ENTRIES_MAX, EXAMPLE_CHARS_MAX, StatementStatistics, form_of
-from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.types.sql_type import TEXT
 
 

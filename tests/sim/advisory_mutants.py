@@ -7,11 +7,11 @@ import pytest
 
 from dsdb.jobs import abandoned_locks
 from dsdb.sql.catalog import compatibility
-from dsdb.sql.execute.locks.keeper import LockKeeper
-from dsdb.sql.execute.locks.session_locks import SessionLocks
-from dsdb.sql.execute.locks.watches import Watches
-from dsdb.sql.execute.schema import change_locks as changes
-from dsdb.sql.execute.statements.transactions import session_transaction
+from dsdb.sql.ddl.schema import change_locks as changes
+from dsdb.sql.session.locks.keeper import LockKeeper
+from dsdb.sql.session.locks.session_locks import SessionLocks
+from dsdb.sql.session.locks.watches import Watches
+from dsdb.sql.statements.transactions import session_transaction
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from tests.sim import advisory_sim, migration_sim, node_mutants
 

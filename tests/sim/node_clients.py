@@ -21,11 +21,11 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import CannotConnectNowError, LockNotAvailableError, SerializationError, SqlError, UnknownOutcomeError
-from dsdb.sql.execute.connection.result import Parameter, Result
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.port_failures import DeadlockDetectedError
 from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
 from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.session.context.port_failures import DeadlockDetectedError
+from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import INT
 from tests.checkers.history import Append, ReadList, Recorder, Violation
 from tests.sim.bulk_clients import BULK, BulkClients

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from dsdb.sql.execute.connection.listeners import Listener
+from dsdb.sql.session.state.listeners import Listener
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.txn import KvTransaction
 from dsdb.txn.notifications import delivery, rows, sending

@@ -24,11 +24,11 @@ from dsdb.node import parts, served_methods
 from dsdb.sql.bind.writes import actions
 from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.ddl.schema.table_changes import index_fill, part_writes
+from dsdb.sql.ddl.schema.table_changes.online_change import OnlineChange
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.schema.table_changes import index_fill, part_writes
-from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange
-from dsdb.sql.execute.statements import executor
+from dsdb.sql.statements import executor
 from dsdb.storage import mvcc
 from dsdb.store.load import key_sample, range_load
 from dsdb.store.load.range_load import LoadWatch

@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 import trio
 
-from dsdb.sql.execute.connection.journal import Journal
-from dsdb.sql.execute.statements.transactions import replay
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.ports.transactions import AmbiguousCommitError
+from dsdb.sql.session.state.journal import Journal
+from dsdb.sql.statements.transactions import replay
 from dsdb.txn import KvTransaction
 from tests.sim.node_mutants import Mutant
 from tests.sim.replay_clients import TICKETS

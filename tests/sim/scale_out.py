@@ -16,7 +16,7 @@ from bench.scale_out import by_hand, counts
 from bench.scale_out.load import COMMITTED, POSTGRES_MODE, Load, Rows, Statement, StatementError, transactions, with_literals
 from bench.scale_out.loads import LOADS
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.types.sql_type import UNKNOWN
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import Session, SlowCluster

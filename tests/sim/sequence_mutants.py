@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from dsdb.node.sequences import NodeSequences
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
-from dsdb.sql.execute.sequences import client, counting, issuer
-from dsdb.sql.execute.sequences.client import Sequences
-from dsdb.sql.execute.sequences.counting import Counting
-from dsdb.sql.execute.sequences.issuer import SequenceIssuer
+from dsdb.sql.sequences import client, counting, issuer
+from dsdb.sql.sequences.client import Sequences
+from dsdb.sql.sequences.counting import Counting
+from dsdb.sql.sequences.issuer import SequenceIssuer
 from tests.sim.node_mutants import Mutant
 from tests.sim.sequence_clients import NUMBERS
 

@@ -10,9 +10,9 @@ from dsdb.env import Address, InlineDisk
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.engine.memory import MemoryEngine
 from tests.sim.network import SimClock, SimNetwork

@@ -24,10 +24,10 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import INT, TEXT
 from tests.checkers import bank, listappend, phantom, predicate, sets
 from tests.checkers.history import (

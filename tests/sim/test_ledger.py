@@ -15,8 +15,8 @@ from bench.ledger.counted_node import Counters
 from dsdb.env import Address, InlineDisk
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import INT
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.txn import KvTransaction

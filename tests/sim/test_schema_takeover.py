@@ -6,8 +6,8 @@ from typing import Any
 import trio
 
 from dsdb.sql.catalog.catalog_rows import load_catalog
-from dsdb.sql.execute.schema.table_changes import index_fill, table_work
-from dsdb.sql.execute.schema.table_changes.work_parts import OnlineParts
+from dsdb.sql.ddl.schema.table_changes import index_fill, table_work
+from dsdb.sql.ddl.schema.table_changes.work_parts import OnlineParts
 from tests.sim.index_entries import check_indexes
 from tests.sim.node_clients import Model, execute
 from tests.sim.node_sim import Simulation, simulate

@@ -21,15 +21,15 @@ from dsdb.node.node_config import PythonConfig
 from dsdb.node.python_workers import python_workers
 from dsdb.sql.catalog.leases import Answers, CatalogLeases
 from dsdb.sql.catalog.node_lease import VersionNotice
+from dsdb.sql.duckdb.engine.python_pool import WorkerPool
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.result import Parameter, Result
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.engine.python_pool import WorkerPool
-from dsdb.sql.execute.engine.query_engine import QueryEngine
-from dsdb.sql.execute.sequences.issuer import SequenceIssuer
-from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.sequences.issuer import SequenceIssuer
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, NUMERIC, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text

@@ -14,10 +14,10 @@ import duckdb
 import pyarrow as pa
 
 from dsdb.flow.scanning import initials_of
-from dsdb.sql.execute.engine.column_calls import with_calls
-from dsdb.sql.execute.engine.engine_errors import sql_error
-from dsdb.sql.execute.engine.python_functions import EngineFunctions
-from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.engine.column_calls import with_calls
+from dsdb.sql.duckdb.engine.engine_errors import sql_error
+from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.ports.cluster import (
     AuditEvent,
     EventInfo,

@@ -19,7 +19,7 @@ from dsdb.sql.catalog.descriptors import (
     SchemaDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
+from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.assumptions import Assumptions

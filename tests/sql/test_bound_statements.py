@@ -8,8 +8,8 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
 EFFECTS = {

@@ -25,8 +25,8 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.temporary import SessionCatalog
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.statements.planning import StatementPlanner
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.types.sql_type import INT
 from dsdb.storage.timestamp import Timestamp
 from tests.sql.conformance import LocalDatabase
@@ -254,7 +254,7 @@ def test_a_cached_plan_of_a_session_with_temporary_tables_does_not_keep_the_shar
 
 
 def test_the_plan_cache_keeps_to_its_size(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdb.sql.execute.statements.planning.PLANS_BYTES_MAX", 1_000_000)
+    monkeypatch.setattr("dsdb.sql.statements.planning.PLANS_BYTES_MAX", 1_000_000)
     session, planner = SessionState(), StatementPlanner()
     catalog = Catalog(1, [DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name="defaultdb")], [table(2, "t1")], [])
     plans = []
@@ -268,7 +268,7 @@ def test_the_plan_cache_keeps_to_its_size(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def test_a_node_with_more_memory_keeps_more_plans(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdb.sql.execute.statements.planning.PLANS_MAX", 8)
+    monkeypatch.setattr("dsdb.sql.statements.planning.PLANS_MAX", 8)
     catalog = Catalog(1, [DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name="defaultdb")], [], [])
     for cache_mib, kept in ((1, 8), (1_500, 24)):
         planner = StatementPlanner(cache_mib << 20)

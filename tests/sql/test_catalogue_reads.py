@@ -14,9 +14,9 @@ from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES, virtual_schema
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.catalog_cache import CatalogCache
+from dsdb.sql.session.context.catalog_cache import CatalogCache
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import array_of
 from tests.sql.conformance import LocalDatabase

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types import collation
 from tests.sql.conformance import LocalDatabase
 from tests.sql.test_statement_scripts import shown

@@ -13,10 +13,10 @@ import trio
 
 from bench import scans
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.duckdb.engine import python_functions
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.engine import python_functions
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, TIMESTAMP_INFINITY
 from dsdb.sql.types.times.time_format import parse_timestamp

@@ -20,7 +20,7 @@ from dsdb.sql.errors import (
     SqlError,
     UniqueViolationError,
 )
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import rows_of
 from tests.sql.conformance import LocalDatabase

@@ -5,7 +5,7 @@ import trio
 
 from dsdb.sql.bind.definitions import indexes
 from dsdb.sql.bind.scalars import set_functions
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types import json_text
 from dsdb.sql.types.sql_type import TIMESTAMP
 from tests.sql.conformance import LocalDatabase

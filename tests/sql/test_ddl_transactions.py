@@ -11,7 +11,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.leases import FENCE_MS, CatalogLeases
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds

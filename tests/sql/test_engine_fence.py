@@ -12,8 +12,8 @@ import trio
 import trio.testing
 
 from dsdb.sql import errors
-from dsdb.sql.execute.engine.engine_errors import EngineFaultError
-from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
+from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError
+from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
 
 SMALL = EngineLimits(memory_bytes_max=64 << 20, spill_bytes_max=16 << 20, exchange_bytes_max=4 << 20, connections=2)
 
@@ -220,7 +220,7 @@ def test_an_empty_result_keeps_its_types(engine: QueryEngine) -> None:
 
 
 def test_a_query_that_ignores_cancellation_does_not_block_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdb.sql.execute.engine.query_engine.ABANDON_SECONDS", 0.1)
+    monkeypatch.setattr("dsdb.sql.duckdb.engine.query_engine.ABANDON_SECONDS", 0.1)
     # A single call that takes a good part of a second, during which the engine does not check for interrupts.
     stubborn = "SELECT length(repeat('x', 100000000))"
 

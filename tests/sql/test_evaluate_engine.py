@@ -17,8 +17,8 @@ from dsdb.sql.bind.bound import column, constant, type_of
 from dsdb.sql.bind.render import render, render_constant
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidParameterError, SqlError
-from dsdb.sql.execute.engine.python_functions import EngineFunctions
 from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.types.builtin.timetz import zoned_time

@@ -15,8 +15,8 @@ from dsdb.sql.bind.render import engine_sql, render_constant
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.execute.engine.python_functions import EngineFunctions
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, NUMERIC, TEXT, TIMESTAMP, SqlType, TypeName

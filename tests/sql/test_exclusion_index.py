@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from dsdb.sql.errors import ExclusionViolationError
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.writes import exclusions
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.exclusion import rule, search
 from dsdb.sql.table.exclusion.intervals import Interval
 from tests.sql.conformance import LocalDatabase

@@ -3,9 +3,9 @@
 import pytest
 import trio
 
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.plan.runs import distributed_joins
 from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
 TABLES = (

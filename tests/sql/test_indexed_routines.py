@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
 INDEX = "CREATE INDEX ON t (outer_step(a))"

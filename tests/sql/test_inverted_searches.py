@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.operators import bulk_limits, inverted_search
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table import inverted_entries
 from dsdb.sql.text.names import quoted_text
 from tests.sql.conformance import LocalDatabase

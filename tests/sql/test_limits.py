@@ -17,12 +17,12 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.statements.planning import StatementPlanner
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.plpgsql.tokens import tokens_of
 from dsdb.sql.parse.text_limits import check_text, check_token_count
 from dsdb.sql.resources import limits
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.types.sql_type import TEXT
 

@@ -11,11 +11,11 @@ import trio
 from dsdb.protocol.postgres.values import decode_parameter, encoder
 from dsdb.sql.bind import large_values
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.functions.arrays import search
 from dsdb.sql.plan.runs import long_lists
 from dsdb.sql.resources.memory_budget import ACCOUNT
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS

@@ -6,9 +6,9 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.dialect.tokenizer import tokenize
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
 PARTS = (

@@ -15,12 +15,12 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.leases import FENCE_MS
 from dsdb.sql.catalog.node_lease import VersionNotice
+from dsdb.sql.ddl.schema.table_changes import index_fill, online_change
+from dsdb.sql.ddl.schema.table_changes.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
-from dsdb.sql.execute.schema.table_changes import index_fill, online_change
-from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange
-from dsdb.sql.execute.statements import executor
-from dsdb.sql.execute.statements.transactions.closed_tables import closed_tables
 from dsdb.sql.ports.transactions import RangeUnavailableError
+from dsdb.sql.statements import executor
+from dsdb.sql.statements.transactions.closed_tables import closed_tables
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import LocalDatabase, telling
 from tests.sql.test_ddl_transactions import Client, node_beside
@@ -360,5 +360,5 @@ def test_a_table_stays_closed_longer_than_the_time_limit_of_its_fence(monkeypatc
             await use()
         assert (await load_catalog(store.begin())).fences == {}
 
-    monkeypatch.setattr("dsdb.sql.execute.statements.transactions.closed_tables.EXTEND_S", 0.001)
+    monkeypatch.setattr("dsdb.sql.statements.transactions.closed_tables.EXTEND_S", 0.001)
     run(scenario)

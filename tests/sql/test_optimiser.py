@@ -5,9 +5,9 @@ import re
 import pytest
 import trio
 
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.plans import query_plan
 from dsdb.sql.plan.assumptions import Assumptions
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 from tests.sql.test_statement_scripts import shown
 

@@ -8,7 +8,7 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb.sql.execute.engine.query_engine import EngineLimits
+from dsdb.sql.duckdb.engine.query_engine import EngineLimits
 from tests.sql.select_session import ORDERS, ROWS, USERS, SelectSession
 
 TABLES = {"u": ("users", ("id", "age")), "v": ("users", ("id", "age")), "o": ("orders", ("user_id", "number"))}
@@ -51,7 +51,7 @@ def whole_tables() -> duckdb.DuckDBPyConnection:
     connection = duckdb.connect()
     connection.execute(
         "SET disabled_optimizers = 'outer_join_simplification'"
-    )  # this optimizer is wrong, see dsdb.sql.execute.engine.query_engine
+    )  # this optimizer is wrong, see dsdb.sql.duckdb.engine.query_engine
     for table in (USERS, ORDERS):
         rows = [[None if text == "NULL" else text for text in line.split("|")] for line in ROWS[table.name]]
         columns = {

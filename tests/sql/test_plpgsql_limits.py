@@ -6,10 +6,10 @@ import pytest
 import trio
 
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError, StatementTooComplexError
-from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.routines.plpgsql import body
 from dsdb.sql.resources.memory_budget import ACCOUNT
+from dsdb.sql.routines.plpgsql import body
+from dsdb.sql.session.state.result import Notice
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
 Run = Callable[[str], Awaitable[tuple[Notice, ...]]]
@@ -79,7 +79,7 @@ def test_variables_and_sets_count_as_memory(statement: str) -> None:
     "text", ["r record; BEGIN r := ROW(1); LOOP r := ROW(r, r); END LOOP;", "".join(f"v{n} ALIAS FOR found;" for n in range(99)) + "BEGIN"]
 )
 def test_fields_and_names_are_limited(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdb.sql.execute.routines.plpgsql.declarations.NAMES_MAX", 50)
+    monkeypatch.setattr("dsdb.sql.routines.plpgsql.declarations.NAMES_MAX", 50)
 
     async def scenario(run: Run, _: Run) -> None:
         with pytest.raises(ProgramLimitError):

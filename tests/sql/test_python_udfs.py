@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from dsdb.sql import errors
-from dsdb.sql.execute.engine.engine_errors import EngineFaultError
-from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS, define_udf
 from dsdb.sql.types.sql_type import BOOL, INT, INTERVAL, TEXT, UUID, SqlType, TypeName
 

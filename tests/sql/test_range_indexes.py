@@ -5,7 +5,7 @@ import random
 import pytest
 import trio
 
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
 ROWS, SEARCHES = 40, 60

@@ -7,7 +7,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.execute.schema.alter import column_types, conversion
+from dsdb.sql.ddl.schema.alter import column_types, conversion
 
 
 @pytest.fixture

@@ -4,10 +4,10 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SerializationError
-from dsdb.sql.execute.connection import journal
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.statements.transactions import replay
 from dsdb.sql.ports.transactions import AmbiguousCommitError, TransactionRetryError
+from dsdb.sql.session.state import journal
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.statements.transactions import replay
 from dsdb.sql.types.sql_type import BIGINT
 from tests.sql.local_txn import LocalTransaction
 from tests.sql.test_statement_transactions import Client, scenario

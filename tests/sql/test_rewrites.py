@@ -3,8 +3,8 @@
 import pytest
 import trio
 
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.plan.rewrites import rules
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 from tests.sql.test_statement_scripts import shown
 

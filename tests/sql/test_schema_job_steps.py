@@ -14,11 +14,11 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
+from dsdb.sql.ddl.schema.table_changes import online_change, rewrite
+from dsdb.sql.ddl.schema.table_changes.online_change import OnlineChange, begin_change
+from dsdb.sql.ddl.schema.table_changes.table_work import TableWork
+from dsdb.sql.ddl.schema.table_changes.whole_change import WholeChange
 from dsdb.sql.errors import ForeignKeyViolationError, SqlError, UnknownOutcomeError
-from dsdb.sql.execute.schema.table_changes import online_change, rewrite
-from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange, begin_change
-from dsdb.sql.execute.schema.table_changes.table_work import TableWork
-from dsdb.sql.execute.schema.table_changes.whole_change import WholeChange
 from tests.sql.conformance import telling
 from tests.sql.test_ddl_transactions import Client
 from tests.sql.test_online_changes import at_each_version, run

@@ -8,8 +8,8 @@ import pyarrow as pa
 import pytest
 import trio
 
+from dsdb.sql.duckdb.engine.query_engine import EngineLimits
 from dsdb.sql.errors import DivisionByZeroError, OutOfMemoryError
-from dsdb.sql.execute.engine.query_engine import EngineLimits
 from dsdb.sql.execute.engine_queries import leaves
 from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.plan.engine.join_keys import KeyEdge

@@ -11,12 +11,12 @@ from dsdb.sql.bind.literal_parameters import VALUE
 from dsdb.sql.bind.statements import text_cache
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.statements import planning
-from dsdb.sql.execute.statements.plan_cache import CachedPlan
-from dsdb.sql.execute.statements.planning import StatementPlanner
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements import planning
+from dsdb.sql.statements.plan_cache import CachedPlan
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.text.fingerprint import joined, scan
 from dsdb.sql.types.sql_type import INT
 from tests.seeds import seeds

@@ -8,8 +8,8 @@ import trio
 from hypothesis import given as generated
 from hypothesis import strategies as st
 
+from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import OutOfMemoryError
-from dsdb.sql.execute.engine.spool import Spool
 
 SCHEMA = pa.schema([("n", pa.int64()), ("text", pa.string())])
 

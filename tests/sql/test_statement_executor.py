@@ -22,10 +22,6 @@ from dsdb.sql.errors import (
     UniqueViolationError,
     UnknownOutcomeError,
 )
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.statements.executor import ATTEMPTS_MAX
-from dsdb.sql.execute.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     DeadlineExceededError,
@@ -35,6 +31,10 @@ from dsdb.sql.ports.transactions import (
     TransactionLateError,
     TransactionRetryError,
 )
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import ATTEMPTS_MAX
+from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import BIGINT, UNKNOWN
 from dsdb.storage import mvcc

@@ -5,7 +5,7 @@ import trio
 
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import SerializationError
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import LocalDatabase, telling
 

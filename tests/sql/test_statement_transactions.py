@@ -7,9 +7,9 @@ import pytest
 import trio
 
 from dsdb.sql.errors import ActiveTransactionError, SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededError, PortError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import LocalDatabase

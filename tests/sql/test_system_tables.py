@@ -9,10 +9,10 @@ from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError
-from dsdb.sql.execute.connection.result import Parameter
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.ports.cluster import EventInfo, JobInfo, LockInfo, OpenTransactionInfo
 from dsdb.sql.ports.transactions import RangeUnavailableError
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row, primary_key
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.keys import point_span

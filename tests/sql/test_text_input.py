@@ -10,8 +10,8 @@ import pytest
 
 from dsdb.driver.files.text_values import _in_bulk
 from dsdb.sql.bind.engine_casts import engine_cast
+from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.engine.python_functions import EngineFunctions
 from dsdb.sql.functions.casts import to_text
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 from dsdb.sql.types.text_format import parse_text

@@ -2,7 +2,7 @@
 
 import trio
 
-from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
 TABLES = """

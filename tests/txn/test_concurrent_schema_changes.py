@@ -3,8 +3,8 @@
 import pytest
 import trio
 
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.session.state.session_state import SessionState
 from tests.sim.rare_events import _in_the_loop
 from tests.txn.test_large_transactions import Cluster, on_nodes
 

@@ -10,12 +10,12 @@ import trio
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import CheckViolationError, SerializationError, SqlError
-from dsdb.sql.execute.connection.client_inputs import inputs_of
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.ports.transactions import TransactionRetryError
+from dsdb.sql.session.state.client_inputs import inputs_of
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT
 from tests.sim.rare_events import _in_the_loop

@@ -11,10 +11,10 @@ import trio
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.node.parts import NodeParts
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import ProgramLimitError
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.ports.transactions import DeadlockError, KeyExistsError, LockStrength, RowLockedError, RowWait, TransactionRetryError
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage import mvcc
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp

@@ -6,7 +6,7 @@ import trio
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import SplitRequest
-from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.ports.transactions import Isolation, LockStrength, RowLockedError, RowWait

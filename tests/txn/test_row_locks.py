@@ -10,9 +10,9 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.statements.attempt import run_attempt
 from dsdb.sql.ports.transactions import RangeUnavailableError
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.attempt import run_attempt
 from dsdb.txn import KvTransaction
 
 PATIENCE_S = 30.0
@@ -35,7 +35,7 @@ def attempts(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         tried.append(statement.text)
         return await run_attempt(planner, execution, statement, *others)
 
-    monkeypatch.setattr("dsdb.sql.execute.statements.executor.run_attempt", counted)
+    monkeypatch.setattr("dsdb.sql.statements.executor.run_attempt", counted)
     return tried
 
 

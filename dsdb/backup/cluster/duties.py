@@ -14,16 +14,16 @@ import msgspec
 from dsdb.backup.manifest import SavedDuties
 from dsdb.backup.placing import warning
 from dsdb.backup.restoring import Restore
+from dsdb.sql.admin.shared_directories import normal_directory
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.admin.shared_directories import normal_directory
-from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.context.services import Services, TransactionStart
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.ports.placement_constraints import Constraints, constraints_text
 from dsdb.sql.ports.transactions import PortError, Transaction
+from dsdb.sql.session.context.services import Services, TransactionStart
+from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.storage.keys import decode_id, prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds

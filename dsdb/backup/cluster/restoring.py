@@ -29,11 +29,11 @@ from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID
 from dsdb.sql.catalog.rights import Access, has_only_root
 from dsdb.sql.catalog.roles import ROOT_ID, RoleDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SerializationError
-from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.context.administration import check_superuser
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.schema.databases import DatabaseFlags
 from dsdb.sql.parse.transfer.backups import RestoreStatement
+from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp
 
 _replace = msgspec.structs.replace

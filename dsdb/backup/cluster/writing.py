@@ -30,10 +30,10 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY, decode_settings
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.execute.context.administration import check_superuser
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.transfer.backups import BackupStatement
 from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.context.services import Execution
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.timestamp import before as just_before

@@ -19,8 +19,8 @@ from dsdb.cli.shell.statement_help import OUTLINES, outline
 from dsdb.cli.shell.statement_text import QuitShell, describe_error
 from dsdb.driver.errors import DataError, Error
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.ddl.schema.roles.passwords import make_verifier
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.schema.roles.passwords import make_verifier
 from dsdb.sql.text.names import quoted_name
 
 INCLUDES_MAX = 50

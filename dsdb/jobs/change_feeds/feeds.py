@@ -7,10 +7,10 @@ from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.change_feeds.feed_run import FeedRun
 from dsdb.jobs.job_loop import Claim, JobLoop
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
-from dsdb.sql.execute.context.services import Services
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.session.context.services import Services
 
 
 class ChangeFeeds(JobLoop[ChangeFeed]):

@@ -9,8 +9,8 @@ import time
 from typing import Any
 
 from dsdb.jobs.change_feeds.rounds import RefusedError, SinkError
+from dsdb.sql.admin.kafka_place import KafkaPlace, check_kafka_client
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.admin.kafka_place import KafkaPlace, check_kafka_client
 
 SILENT_S = 10.0
 """Time in which the brokers must take at least one message."""

@@ -26,11 +26,11 @@ from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
 from dsdb.protocol.messages import Column
+from dsdb.sql.admin import feed_commands
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.execute.admin import feed_commands
-from dsdb.sql.execute.context.table_changes import ChangedRows
 from dsdb.sql.rows.row_structs import as_texts
+from dsdb.sql.session.context.table_changes import ChangedRows
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.vector_arrays import as_lists
 from dsdb.storage.encoding.array_lists import headers_in

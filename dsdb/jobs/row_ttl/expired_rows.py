@@ -23,12 +23,12 @@ from dsdb.sql.bind.queries.from_clause import hidden_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.errors import CannotConnectNowError, InsufficientPrivilegeError, SqlError
-from dsdb.sql.execute.connection.result import Parameter, Result, as_batches
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.ports.cluster import process_id
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.state.result import Parameter, Result, as_batches
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import UNKNOWN
 

@@ -23,10 +23,10 @@ from dsdb.sql.bind.definitions.showing.table_text import relation_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.jobs.ttl_jobs import TtlJob, put_ttl_job, ttl_jobs
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.cron import read_cron
 from dsdb.sql.text.names import quoted_name
 

@@ -4,7 +4,7 @@
                                   ├─ `applier` ────┘
                                   └─ `lag`: what the views show
 
-Not here: their statements (`dsdb.sql.execute.admin.subscription_commands`), and their rows (`dsdb.sql.catalog.jobs.subscriptions`).
+Not here: their statements (`dsdb.sql.admin.subscription_commands`), and their rows (`dsdb.sql.catalog.jobs.subscriptions`).
 """
 
 from dsdb.jobs.subscriptions.jobs import Subscriptions, subscription_jobs

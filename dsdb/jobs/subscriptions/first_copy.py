@@ -80,7 +80,7 @@ async def _copy(
 
 
 class _SourceRows:
-    """The rows that the source sends for COPY (`dsdb.sql.execute.connection.client_inputs.InputStream`)."""
+    """The rows that the source sends for COPY (`dsdb.sql.session.state.client_inputs.InputStream`)."""
 
     def __init__(self, source: PostgresPublisher, names: Sequence[str], on_rows: Callable[[int], None]) -> None:
         self._source, self._reader, self._on_rows = source, RowReader(CopyFormat(), names), on_rows

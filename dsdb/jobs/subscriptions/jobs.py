@@ -11,10 +11,10 @@ from dsdb.jobs.subscriptions.subscription_run import REPORT_S, SubscriptionRun
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.jobs.subscriptions import Progress, Subscription, all_progress
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import PortError, Transaction
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.statements.executor import StatementExecutor
 
 GONE_S = 4 * REPORT_S
 """A node without a connection loses its subscriptions after this long without a report.  If it still runs, the epoch stops its commits."""

@@ -32,10 +32,10 @@ from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTabl
 from dsdb.sql.catalog.node_lease import retried
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import CannotConnectNowError, InternalError, ObjectNotInStateError, SqlError
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 

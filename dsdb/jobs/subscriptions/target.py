@@ -19,16 +19,16 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.subscriptions import Origin, SubscribedTable, Subscription, put_origin, put_row, read_origin
 from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.ddl.schema.table_changes.table_change import has_rows
 from dsdb.sql.errors import ObjectNotInStateError, SqlError
-from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, InputStream, inputs_of
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Execution, Services
 from dsdb.sql.execute.plans.replicated_changes import ChangeWriter, RowChange
-from dsdb.sql.execute.schema.table_changes.table_change import has_rows
-from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 from dsdb.sql.ports.cluster import process_id
+from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.state.client_inputs import NO_INPUTS, InputStream, inputs_of
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.names import quoted_name
 
 

@@ -13,10 +13,10 @@ import pyarrow as pa
 
 from dsdb.protocol.messages import RELEASED_LAST_TYPE, SESSION_STREAM, Column, ErrorMessage, Rows, Schema, encode_columns, encode_message
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import TEXT, TypeName, array_of, plain_type
 from dsdb.storage.arrays import ShapedArray

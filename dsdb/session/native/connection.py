@@ -61,11 +61,11 @@ from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
 from dsdb.sql.errors.notice import Notice as SqlNotice
-from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.resources.memory_budget import FREE_BYTES
 from dsdb.sql.resources.worker_thread import are_heavy, run_in_thread
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
+from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 
 

@@ -21,11 +21,11 @@ import trio
 from dsdb.protocol.messages import INPUT_BYTES, TableBatch, TableEnd, TableInput
 from dsdb.session.limits import SessionLimits
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, ProtocolViolationError, QueryCanceledError
-from dsdb.sql.execute.connection.client_inputs import StatementInputs, inputs_of
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.rows.arrow_input import checked
 from dsdb.sql.rows.client_tables import Columns, GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
+from dsdb.sql.session.state.client_inputs import StatementInputs, inputs_of
 from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
 from dsdb.storage.errors import ValueRangeError
 
@@ -111,7 +111,7 @@ class InputReader:
 
 
 class RowStream:
-    """The rows that COPY reads (`dsdb.sql.execute.connection.client_inputs.InputStream`)."""
+    """The rows that COPY reads (`dsdb.sql.session.state.client_inputs.InputStream`)."""
 
     def __init__(self, rows: InputReader, place: int, columns: Columns) -> None:
         self.columns = columns

@@ -18,7 +18,7 @@ from dsdb.protocol.datums import column_datums, parameter_datums, parameter_type
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.messages import Execute
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.session.state.result import Parameter
 from dsdb.storage.datum import Datum
 
 RUNS_MAX = 2_048

@@ -81,11 +81,7 @@ from dsdb.sql.errors import (
     SqlError,
     SqlSyntaxError,
 )
-from dsdb.sql.execute.connection.open_cursors import DuplicateCursorError, UndefinedCursorError
-from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.execute.plans.fetched_rows import lacking_rows
-from dsdb.sql.execute.statements.execute import PreparedCall, check_columns
-from dsdb.sql.execute.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement, Way
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
@@ -93,6 +89,10 @@ from dsdb.sql.parse.transfer.copy_command import CopyCommand, split_copies
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
+from dsdb.sql.session.state.open_cursors import DuplicateCursorError, UndefinedCursorError
+from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.statements.execute import PreparedCall, check_columns
+from dsdb.sql.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.times.clock import ClockWordError

@@ -21,14 +21,14 @@ from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.errors import FeatureNotSupportedError, QueryCanceledError, SqlSyntaxError
-from dsdb.sql.execute.connection.client_inputs import inputs_of
-from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand, CopyFormat
 from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.state.client_inputs import inputs_of
+from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
@@ -152,7 +152,7 @@ def _text_row(writer: RowWriter, values: Sequence[bytes | None]) -> bytes:
 
 
 class ClientRows:
-    """The rows that a client sends for COPY (`dsdb.sql.execute.connection.client_inputs.InputStream`)."""
+    """The rows that a client sends for COPY (`dsdb.sql.session.state.client_inputs.InputStream`)."""
 
     def __init__(self, connection: CopyConnection, form: CopyFormat, columns: Sequence[ResultColumn]) -> None:
         names = [column.name for column in columns]

@@ -13,8 +13,8 @@ from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProtocolViolationError, UndefinedFunctionError
-from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import OID
 

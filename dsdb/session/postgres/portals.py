@@ -15,12 +15,12 @@ from dsdb.protocol.postgres.transcoding import converting_encoder
 from dsdb.protocol.postgres.values import describe_column, encoder
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
-from dsdb.sql.execute.connection.cursor import Cursor
-from dsdb.sql.execute.connection.result import Parameter, Result
-from dsdb.sql.execute.connection.setting_values import Settings
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.session.state.setting_values import Settings
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted

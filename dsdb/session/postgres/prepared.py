@@ -14,10 +14,10 @@ from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.statements.prepare import PREPARED_MAX
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.prepare import PREPARED_MAX
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 _PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete, exp.Merge)

@@ -25,14 +25,14 @@ from dsdb.session.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.errors import ActiveTransactionError, CannotConnectNowError, InvalidParameterError, NoActiveTransactionError
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.context.exported_snapshots import check_may_import, read_snapshot, snapshot_name
-from dsdb.sql.execute.context.replication_slots import Slots, lost_slot
-from dsdb.sql.execute.context.services import Services
-from dsdb.sql.execute.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.exported_snapshots import check_may_import, read_snapshot, snapshot_name
+from dsdb.sql.session.context.replication_slots import Slots, lost_slot
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 from dsdb.sql.types.sql_type import INT, TEXT
 from dsdb.storage.timestamp import Timestamp, after, before

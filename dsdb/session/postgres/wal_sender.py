@@ -23,10 +23,10 @@ from dsdb.publishing import CommitStream, Messages, VersionsGoneError
 from dsdb.session.postgres.copying import CopyConnection
 from dsdb.sql.catalog.jobs.replication_slots import Slot
 from dsdb.sql.errors import ObjectInUseError, QueryCanceledError, SqlConnectionError, SqlError
-from dsdb.sql.execute.context.replication_slots import Slots, lost_slot
-from dsdb.sql.execute.context.services import Services
 from dsdb.sql.ports.cluster import SenderInfo
 from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.session.context.replication_slots import Slots, lost_slot
+from dsdb.sql.session.context.services import Services
 from dsdb.storage.timestamp import Timestamp
 
 log = logging.getLogger("dsdb.publishing")

@@ -17,9 +17,9 @@ from typing import NoReturn
 import trio
 
 from dsdb.sql.errors import SqlConnectionError, SqlError
-from dsdb.sql.execute.connection.listeners import QUEUE_BYTES_MAX, Listeners, queue_is_full
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.session.state.listeners import QUEUE_BYTES_MAX, Listeners, queue_is_full
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.factory import TransactionFactory
 from dsdb.txn.notifications.rows import decode_row, kept_from, rows_after

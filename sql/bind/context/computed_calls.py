@@ -2,7 +2,7 @@
 
 Such a function is inlined, or else *computed*: its body runs at once, without a transaction.  So it may do nothing but compute.
 
-Not here: how it runs (`dsdb.sql.execute.statements.nested.computed`).
+Not here: how it runs (`dsdb.sql.statements.nested.computed`).
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,4 +1,4 @@
 """Binds the definitions of tables, constraints, indexes, views, policies and sequences, and prints them again (`*_text`).
 
-A definition gives descriptors.  `dsdb.sql.execute` gives them ids, stores them in the catalogue, and does the work on rows.
+A definition gives descriptors.  `dsdb.sql.ddl` gives them ids, stores them in the catalogue, and does the work on rows.
 """

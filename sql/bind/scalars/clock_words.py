@@ -5,7 +5,7 @@
     $1::date, for a text     ─▶  READ_BY_CLOCK($1, now())
 
 Not here: a literal that is one date or time, for which older nodes have the functions (`leaves`), and parameters that have no declared type
-(`dsdb.sql.execute.statements.plan_cache`).
+(`dsdb.sql.statements.plan_cache`).
 """
 
 from collections.abc import Callable, Sequence

@@ -20,15 +20,15 @@ from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.errors.routines import InvalidTransactionTerminationError
 from dsdb.sql.execute.calls.pauses import leave_catalog
 from dsdb.sql.execute.calls.subtransactions import subtransaction
-from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, StatementInputs
-from dsdb.sql.execute.connection.cursor import Cursor
-from dsdb.sql.execute.connection.nesting import Nesting
-from dsdb.sql.execute.connection.open_cursors import OpenCursors
-from dsdb.sql.execute.connection.pace import PAUSE_COST
-from dsdb.sql.execute.connection.result import Notice, Parameter, Result
-from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
+from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
+from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.state.open_cursors import OpenCursors
+from dsdb.sql.session.state.pace import PAUSE_COST
+from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.roles import ROOT
-from dsdb.sql.execute.connection.nesting import Nesting
-from dsdb.sql.execute.connection.session_state import IDENTITY_SETTINGS, SessionState
-from dsdb.sql.execute.connection.setting_values import RoleIds, Settings
-from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.context.setting_changes import change_setting
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.setting_changes import change_setting
+from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.state.session_state import IDENTITY_SETTINGS, SessionState
+from dsdb.sql.session.state.setting_values import RoleIds, Settings
 
 
 @contextmanager

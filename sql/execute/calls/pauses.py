@@ -8,10 +8,10 @@ Invariants:
 from dsdb.sql.catalog.draft import check_used
 from dsdb.sql.catalog.temporary import shared_tables
 from dsdb.sql.errors import SerializationError
-from dsdb.sql.execute.connection.nesting import Nesting
-from dsdb.sql.execute.context.services import BlockNeededError, Execution
-from dsdb.sql.execute.context.table_locks import present_catalog
 from dsdb.sql.ports.transactions import DeadlineExceededError
+from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.table_locks import present_catalog
+from dsdb.sql.session.state.nesting import Nesting
 
 
 def commits_with_catalog(root: Execution) -> bool:

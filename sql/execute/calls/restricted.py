@@ -13,13 +13,13 @@ from contextlib import contextmanager
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.execute.calls.own_settings import act_as_owner
-from dsdb.sql.execute.connection.nesting import Nesting
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.parser import DeclareStatement, ParsedStatement, PrepareStatement
 from dsdb.sql.parse.session.calls import DeallocateStatement
 from dsdb.sql.parse.session.cursors import CloseStatement
 from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.parse.session.settings import DiscardStatement
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.nesting import Nesting
 
 _OF_SESSION = (PrepareStatement, DeallocateStatement, DeclareStatement, CloseStatement, DiscardStatement)
 

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.nesting import Nesting
-from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.nesting import Nesting
 
 
 class InnerSavepoint:

@@ -17,7 +17,7 @@ import msgspec
 import pyarrow as pa
 import trio
 
-from dsdb.sql.execute.engine.spool import Spool
+from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.plan.engine.select import LeafPlan
 from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.explain.report import QueryReport

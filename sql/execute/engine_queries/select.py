@@ -23,10 +23,9 @@ import trio
 
 from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.duckdb.engine.column_calls import with_calls
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.engine.column_calls import with_calls
-from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.engine_queries.leaves import gather
 from dsdb.sql.execute.engine_queries.local_semi_joins import reduce_scans
 from dsdb.sql.execute.engine_queries.stream import as_result, stream_leaf
@@ -41,6 +40,7 @@ from dsdb.sql.resources.memory_budget import tied
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.columnar.scans.engine_scan import SELECTED
 from dsdb.storage.datum import Datum

@@ -18,7 +18,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, NamedTuple, TypeVar, cast
 
-from dsdb.sql.execute.engine.python_vectors import call_for_rows
+from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.python.vector_functions import VectorFunction

@@ -8,19 +8,19 @@ from typing import Any
 import trio
 
 from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
-from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_value, set_value, stored_value
-from dsdb.sql.execute.context.administration import cancel_session, reset_counts, reset_statements
-from dsdb.sql.execute.context.advisory_locks import ADVISORY_FUNCTIONS
-from dsdb.sql.execute.context.exported_snapshots import export_snapshot
-from dsdb.sql.execute.context.id_snapshots import current_snapshot
-from dsdb.sql.execute.context.notifications import notify
-from dsdb.sql.execute.context.replication_slots import SLOT_FUNCTIONS
-from dsdb.sql.execute.context.row_versions import row_version
-from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.context.setting_changes import change_setting
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
+from dsdb.sql.pg_catalog.postgres.sequence_functions import next_value, set_value, stored_value
+from dsdb.sql.session.context.administration import cancel_session, reset_counts, reset_statements
+from dsdb.sql.session.context.advisory_locks import ADVISORY_FUNCTIONS
+from dsdb.sql.session.context.exported_snapshots import export_snapshot
+from dsdb.sql.session.context.id_snapshots import current_snapshot
+from dsdb.sql.session.context.notifications import notify
+from dsdb.sql.session.context.replication_slots import SLOT_FUNCTIONS
+from dsdb.sql.session.context.row_versions import row_version
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.setting_changes import change_setting
 from dsdb.storage.datum import Datum
 
 _END_POLL_S = 0.05

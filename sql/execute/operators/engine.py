@@ -19,8 +19,6 @@ from contextlib import aclosing
 import pyarrow as pa
 
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError
-from dsdb.sql.execute.connection.result import Result, as_batches
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
 from dsdb.sql.execute.operators.expressions import Compile
@@ -29,6 +27,8 @@ from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, KeySearch
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST, ENGINE_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
 from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row, rows_of
 
 ENGINE_RUNS_MAX = 64

@@ -9,14 +9,11 @@ import msgspec
 import pyarrow as pa
 import trio
 
-from dsdb.sql.execute.catalog_views.virtual_tables import VirtualTables
-from dsdb.sql.execute.connection.result import Result, as_batches
-from dsdb.sql.execute.context.counts import ScanCounter
-from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.engine.spool import SpoolPart
+from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
 from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
+from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.operators import EngineQuery
@@ -27,6 +24,9 @@ from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
+from dsdb.sql.session.context.counts import ScanCounter
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row
 
 PART_BYTES_MAX = 16 << 20

@@ -16,13 +16,13 @@ Not here: SKIP LOCKED, and cursors that lock as they fetch (`candidates`).
 from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.errors import ProgramLimitError
-from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.plan.operators import LockedTable, LockRows
 from dsdb.sql.ports.transactions import KeyParts, LockStrength, RowWait
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.session.context.services import LOCKED_ROWS_MAX
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
 

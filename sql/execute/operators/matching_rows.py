@@ -12,8 +12,8 @@ from contextlib import nullcontext, suppress
 from typing import TypeAlias, TypeVar
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, RowLockedError, RowWait
+from dsdb.sql.session.context.services import Execution
 from dsdb.storage.datum import Datum
 
 T = TypeVar("T")

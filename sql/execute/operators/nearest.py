@@ -21,7 +21,6 @@ import pyarrow as pa
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.catalog.options.storage_parameters import number_of
-from dsdb.sql.execute.context.counts import ScanCounter
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import filtering
@@ -30,6 +29,7 @@ from dsdb.sql.plan.operators import Scan
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
+from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.storage.columnar.nearest.distances import Distances, Positions, Query, slices

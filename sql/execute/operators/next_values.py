@@ -7,9 +7,9 @@ import pyarrow as pa
 
 from dsdb.sql.bind.bound import column_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_values
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
+from dsdb.sql.pg_catalog.postgres.sequence_functions import next_values
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, NextValues, Operator, Project
 from dsdb.sql.table.table_rows import Row
 

@@ -17,11 +17,11 @@ from typing import Any, Protocol, TypeAlias
 
 import msgspec
 
-from dsdb.sql.execute.connection.pace import PAUSE_COST, Pace
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.resources.worker_thread import is_statement_heavy
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.pace import PAUSE_COST, Pace
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 

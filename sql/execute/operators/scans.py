@@ -16,7 +16,6 @@ from operator import itemgetter
 from typing import Any, TypeAlias
 
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.execute.context.counts import ScanCounter
 from dsdb.sql.execute.operators.batching import BATCHED
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
@@ -30,6 +29,7 @@ from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.tree.scans import LOOKUP_COST, SKIP_COST
 from dsdb.sql.ports.transactions import LockStrength, SpanScan
 from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
+from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.table.inverted.operator_class import EVERYTHING
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.storage.datum import Datum

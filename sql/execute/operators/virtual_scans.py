@@ -1,8 +1,8 @@
 """Reads the rows of a virtual table: all, or those with some keys."""
 
-from dsdb.sql.execute.catalog_views.virtual_tables import VirtualTables
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, give
+from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
 from dsdb.sql.plan.operators import VirtualScan
 from dsdb.sql.plan.tree.engine_parts import ENGINE_VIRTUAL_ROW_COST
 

@@ -33,11 +33,6 @@ from dsdb.sql.errors import (
     SerializationError,
     SqlSyntaxError,
 )
-from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
-from dsdb.sql.execute.connection.client_inputs import InputStream
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.plans.copy_options import LenientConverter
 from dsdb.sql.execute.plans.import_parts import PartJob, begin_part, end_part, run_job
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
@@ -45,10 +40,15 @@ from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.column_casts import BatchConverter
 from dsdb.sql.execute.writes.on_conflict import RepeatedKeyError
 from dsdb.sql.parse.transfer.loads import CopyStatement
+from dsdb.sql.pg_catalog.postgres.names import read_object
+from dsdb.sql.pg_catalog.postgres.shown import Shown
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.client_inputs import InputStream
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.named_objects import object_conversion
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow

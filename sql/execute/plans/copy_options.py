@@ -22,13 +22,13 @@ from dsdb.sql.bind.writes.target_table import Target, check_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.errors import InvalidTextError, SqlError
-from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.plans.loads import Load, Loading
 from dsdb.sql.execute.writes.column_casts import BatchConverter
 from dsdb.sql.parse.transfer.loads import DEFAULT_MARK, ValueOptions
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.times.clock import read_by_clock
 

@@ -6,16 +6,16 @@ from contextlib import aclosing
 import pyarrow as pa
 
 from dsdb.sql.errors import FeatureNotSupportedError, NoActiveTransactionError, SqlError
-from dsdb.sql.execute.connection.cursor import Cursor
-from dsdb.sql.execute.connection.result import Notice, Result, as_batches
-from dsdb.sql.execute.connection.waiting_batches import WaitingBatches
-from dsdb.sql.execute.context.port_failures import translate_errors
-from dsdb.sql.execute.context.services import Execution, Plan
 from dsdb.sql.execute.plans.fetched_rows import lacking_rows
 from dsdb.sql.execute.plans.locked_rows import open_with_effects
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.session.cursors import CloseStatement, CursorOptions, FetchStatement, Way
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.port_failures import translate_errors
+from dsdb.sql.session.context.services import Execution, Plan
+from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.result import Notice, Result, as_batches
+from dsdb.sql.session.state.waiting_batches import WaitingBatches
 
 DECLARE_TAG = "DECLARE CURSOR"
 _ERRORS_OF_ROWS = ("21", "22")

@@ -11,9 +11,6 @@ from collections.abc import Iterator, Sequence
 
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Execution, Plan
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.run import ALL, begin_run
@@ -28,6 +25,9 @@ from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Subplan, parts_of
 from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.services import Execution, Plan
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import JSON, TEXT
 

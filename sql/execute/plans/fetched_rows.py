@@ -7,13 +7,13 @@ from typing import cast
 
 import pyarrow as pa
 
-from dsdb.sql.execute.connection.cursor import Cursor, RowKeys
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.connection.waiting_batches import WaitingBatches
-from dsdb.sql.execute.context.services import Execution, Services
 from dsdb.sql.execute.operators.on_demand import RowsOnDemand
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows
+from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.state.cursor import Cursor, RowKeys
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.session.state.waiting_batches import WaitingBatches
 from dsdb.sql.table.table_rows import Row
 
 PART_ROWS = 2_048

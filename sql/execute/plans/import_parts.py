@@ -20,14 +20,14 @@ from dsdb.sql.bind.writes.target_table import Target, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, QueryCanceledError, SqlError, UndefinedObjectError
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
 from dsdb.sql.parse.transfer.loads import ImportStatement, ImportVerb
 from dsdb.sql.ports.cluster import ImportEnd, ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction, TransactionRetryError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.rows.staged_import import BYTES_MAX, StagedImport, discard_rows, put_import, staged_import, staged_imports, staged_table
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import BIGINT, TEXT

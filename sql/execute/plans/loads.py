@@ -17,7 +17,6 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_load
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts
 from dsdb.sql.execute.operators.run import begin_run
@@ -31,6 +30,7 @@ from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.rows.staged_import import NUMBER, staged_table
+from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.types.sql_type import stored_type
 

@@ -9,10 +9,6 @@ from typing import cast
 
 import pyarrow as pa
 
-from dsdb.sql.execute.connection.cursor import RowKeys
-from dsdb.sql.execute.connection.result import as_batches
-from dsdb.sql.execute.connection.waiting_batches import WaitingBatches
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.on_demand import RowsOnDemand
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.plans.fetched_rows import FetchedRows
@@ -21,6 +17,10 @@ from dsdb.sql.plan.operators import LockedTable
 from dsdb.sql.plan.tree.effects import with_locked_keys
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import batch_of_rows, rows_of_batch
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.cursor import RowKeys
+from dsdb.sql.session.state.result import as_batches
+from dsdb.sql.session.state.waiting_batches import WaitingBatches
 from dsdb.sql.table.table_rows import Row
 
 

@@ -18,8 +18,6 @@ from typing import TypeAlias
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.context.counts import count_changes
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.matching_rows import lock_matching
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.keyed_writes import KeyedChange
@@ -27,6 +25,8 @@ from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.execute.writes.step_forms import Phase
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.session.context.counts import count_changes
+from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 

@@ -19,9 +19,6 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery, with_limit
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
-from dsdb.sql.execute.catalog_views.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
@@ -32,6 +29,7 @@ from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.plans.loaded_tables import awaited_tables
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
+from dsdb.sql.pg_catalog.postgres.reader import FETCHING_FUNCTIONS, StatementReader
 from dsdb.sql.plan.assumptions import LENGTHENING, Assumptions
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
@@ -41,6 +39,8 @@ from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.resources.worker_thread import are_short, is_statement_heavy, mark_if_long, mark_statement, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row
 

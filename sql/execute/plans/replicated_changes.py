@@ -26,11 +26,6 @@ from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlError, UndefinedColumnError, UndefinedTableError
-from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.context.administration import check_superuser
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
@@ -39,9 +34,14 @@ from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
+from dsdb.sql.pg_catalog.postgres.names import read_object
+from dsdb.sql.pg_catalog.postgres.shown import Shown
 from dsdb.sql.ports.publishers import SourceColumns
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
+from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.types.named_objects import object_conversion

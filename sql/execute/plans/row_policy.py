@@ -8,11 +8,11 @@ from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.rewriting import with_queries
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.tree.queries import plan_query
 from dsdb.sql.plan.tree.scalars import plan_scalar
 from dsdb.sql.plan.tree.scope import Executor, Options, Planning
+from dsdb.sql.session.context.services import Execution
 
 
 class RowPolicy:

@@ -7,14 +7,14 @@ import pyarrow as pa
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.policies import INSERT
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.run import begin_run, collect
 from dsdb.sql.execute.plans.point_runs import PointRuns
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.keyed_writes import KeyedChange, keyed_write
 from dsdb.sql.execute.writes.source_rows import SENT_ROWS
 from dsdb.sql.execute.writes.writing import writes_of
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Result
 
 
 class WritePlan(QueryPlan):

@@ -19,8 +19,8 @@ from dsdb.sql.bind.render import engine_output, render
 from dsdb.sql.bind.rewriting import column_names, is_effect, is_volatile, nodes_in, substitute_parameters
 from dsdb.sql.bind.scalars.evaluate import is_fixed, most_looked_up_branches
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.engine.engine_errors import EngineFaultError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Run

@@ -22,10 +22,10 @@ import trio
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
-from dsdb.sql.execute.connection.trigger_queue import Constraint
-from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.ports.transactions import LockStrength, RowWait, SpanScan, Transaction
+from dsdb.sql.session.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import Claim, ExclusionRule, NewRows
 from dsdb.sql.table.exclusion.search import ROWS_AT_ONCE, Conflict, any_conflict, conflicts_of, first_conflict, stored_claims

@@ -33,10 +33,6 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, Tab
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.execute.connection.trigger_queue import Constraint, StatementQueue
-from dsdb.sql.execute.context.counts import ScanCounter
-from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
-from dsdb.sql.execute.locks.lock_rows import table_lock
 from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
@@ -48,6 +44,10 @@ from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ports.transactions import DeadlineExceededError, LeafStage, LockStrength, SpanScan, StatementRetryError, Transaction
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.session.context.counts import ScanCounter
+from dsdb.sql.session.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.session.locks.lock_rows import table_lock
+from dsdb.sql.session.state.trigger_queue import Constraint, StatementQueue
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added, reference_of_key
 from dsdb.sql.table.skipped_rows import check_not_missed

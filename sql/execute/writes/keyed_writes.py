@@ -15,8 +15,6 @@ from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.bind.writes.statement import plain_write
 from dsdb.sql.catalog.code.triggers import BEFORE
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
-from dsdb.sql.execute.context.counts import ScanCounter
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.expressions import positions_of
 from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, present
 from dsdb.sql.execute.operators.run import begin_run
@@ -25,6 +23,8 @@ from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.session.context.counts import ScanCounter
+from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 

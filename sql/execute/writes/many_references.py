@@ -15,10 +15,10 @@ import numpy as np
 import pyarrow as pa
 import trio
 
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.references import Reference, RemovedKey, RemovedRows, is_exact
 from dsdb.sql.table.table_rows import TableRows, rows_of

@@ -25,7 +25,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.execute.engine.spool import SpoolPart
+from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts
 from dsdb.sql.execute.writes.bulk_changes import batches_of

@@ -23,7 +23,6 @@ import pyarrow as pa
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
-from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
 from dsdb.sql.execute.operators.expressions import Compile
@@ -41,6 +40,7 @@ from dsdb.sql.plan.operators import Mutate
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.table_rows import Row
 

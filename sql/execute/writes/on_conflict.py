@@ -20,7 +20,6 @@ from dsdb.sql.bind.rewriting import is_volatile, nodes_in, with_columns
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.policies import INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
-from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.operators.matching_rows import lock_ahead
 from dsdb.sql.execute.writes.exclusions import ExclusionArbiter
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
@@ -32,6 +31,7 @@ from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.ports.transactions import StatementRetryError, Transaction
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.search import ROWS_AT_ONCE
 from dsdb.sql.table.table_rows import Row, TableRows, picker

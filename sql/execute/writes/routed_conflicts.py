@@ -7,7 +7,6 @@ from weakref import WeakKeyDictionary
 
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.writes.leaves import Leaf, Leaves
 from dsdb.sql.execute.writes.on_conflict import OnConflict
 from dsdb.sql.execute.writes.routing import check_stays, stays, within_bounds
@@ -15,6 +14,7 @@ from dsdb.sql.execute.writes.step_forms import Phase, Steps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.table_rows import Row
 
 

@@ -25,8 +25,8 @@ import trio
 from dsdb.sql.bind.writes.bound_write import Action, Write
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, concerning
-from dsdb.sql.execute.engine.spool import SpoolPart
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.column_values import ColumnValues

@@ -22,8 +22,6 @@ import trio
 
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
@@ -38,6 +36,8 @@ from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.resources.memory_budget import size_of_rows
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
 

@@ -13,13 +13,13 @@ import trio
 from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NoActiveTransactionError, UndefinedObjectError, WrongObjectTypeError
-from dsdb.sql.execute.connection.result import Notice, Result
-from dsdb.sql.execute.connection.trigger_queue import Constraint, DeferredQueue, Event
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.writes.exclusions import check_deferred_exclusions, check_exclusions
 from dsdb.sql.execute.writes.foreign_keys import check_deferred_keys, enforce_foreign_keys
 from dsdb.sql.execute.writes.unique_keys import check_unique_keys
 from dsdb.sql.parse.session.transactions import SetConstraints
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Notice, Result
+from dsdb.sql.session.state.trigger_queue import Constraint, DeferredQueue, Event
 
 PAUSE_EVENTS = 32
 """Other tasks run after so many events."""

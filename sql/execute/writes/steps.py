@@ -28,7 +28,6 @@ from dsdb.sql.bind.writes.target_table import RowRules, Rule, Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import take_values
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
@@ -38,6 +37,7 @@ from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, Rows, Scalars, Step, Steps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.pg_catalog.postgres.sequence_functions import take_values
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.column_changes import datum_rows, differing, table_batch

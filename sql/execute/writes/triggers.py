@@ -22,10 +22,6 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors.routines import TriggerProtocolError
 from dsdb.sql.execute.calls.frame import TriggerEvent
-from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, StatementInputs, inputs_of
-from dsdb.sql.execute.connection.result import Result
-from dsdb.sql.execute.connection.trigger_queue import Event, Transition
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.engine_runs import table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, positions_of
 from dsdb.sql.execute.operators.run import begin_run
@@ -35,6 +31,10 @@ from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs, inputs_of
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.session.state.trigger_queue import Event, Transition
 from dsdb.sql.table.table_rows import Row, picker
 
 COMMANDS = (INSERT, UPDATE, DELETE, TRUNCATE)

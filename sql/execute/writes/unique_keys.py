@@ -21,9 +21,9 @@ from typing import NoReturn
 import trio
 
 from dsdb.sql.errors import UniqueViolationError
-from dsdb.sql.execute.connection.trigger_queue import Event
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.transactions import SpanScan, Transaction
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.trigger_queue import Event
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, TableRows

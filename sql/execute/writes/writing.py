@@ -19,17 +19,17 @@ from typing import NamedTuple, Protocol
 import msgspec
 import pyarrow as pa
 
+from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import SqlError
 from dsdb.sql.errors.routines import TriggeredChangeError
-from dsdb.sql.execute.context.counts import count_changes
-from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.engine.spool import Spool
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
 from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.plan.operators import Snapshot
 from dsdb.sql.ports.transactions import LockStrength
+from dsdb.sql.session.context.counts import count_changes
+from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.partitions.levels import Numbers
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.table_rows import Row

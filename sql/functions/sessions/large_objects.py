@@ -1,6 +1,6 @@
 """The functions of large objects, which the row executor awaits.
 
-Not here: what they do (`dsdb.sql.execute.large_objects.functions`).
+Not here: what they do (`dsdb.sql.large_objects.functions`).
 """
 
 from dsdb.sql.functions.registry import Volatility, define

@@ -2,5 +2,5 @@
 
     text ─▶ tokens ─▶ statements, declarations ─▶ `syntax.Program`
 
-The SQL in a body stays text, and no name is resolved.  `sql.execute.routines.plpgsql` does both.
+The SQL in a body stays text, and no name is resolved.  `dsdb.sql.routines.plpgsql` does both.
 """

@@ -2,7 +2,7 @@
 
     SELECT c1 FROM input ORDER BY c4 <-> $1 LIMIT 5
 
-        scan      c1, c4, and c4_1 = c4 <-> $1                    (`dsdb.sql.execute.engine.column_calls`)
+        scan      c1, c4, and c4_1 = c4 <-> $1                    (`dsdb.sql.duckdb.engine.column_calls`)
         query     SELECT c1 FROM input ORDER BY c4_1 LIMIT 5
 
 Unless the constants are vectors of the column's declared dimensions, the call may fail for rows that the query does not need.  The scan

@@ -7,8 +7,8 @@ import psycopg
 from psycopg.pq import DiagnosticField
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.text_format import format_text
 from tests.differential.peers import Outcome
 from tests.sql.conformance import LocalDatabase

@@ -1,0 +1,1 @@
+"""Defines, alters, drops and shows the objects of the catalogue."""

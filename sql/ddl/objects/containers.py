@@ -1,0 +1,197 @@
+"""Databases and schemas as kinds of objects."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any, Self
+
+import msgspec
+
+from dsdb.sql.bind.definitions.named_types import migrate_types
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor, SchemaDescriptor
+from dsdb.sql.catalog.grants.chains import with_new_owner
+from dsdb.sql.catalog.large_objects import users_own
+from dsdb.sql.catalog.object_ids import PUBLIC_OID
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
+from dsdb.sql.ddl.objects.catalog_object import Address, CatalogObject, DescribedObject, Place
+from dsdb.sql.ddl.objects.ownership import first_grants
+from dsdb.sql.errors import (
+    DuplicateDatabaseError,
+    DuplicateSchemaError,
+    FeatureNotSupportedError,
+    InvalidCatalogNameError,
+    ObjectInUseError,
+    ReservedNameError,
+    SqlError,
+)
+from dsdb.sql.parse.object_names import ObjectName
+
+_MOVE_HINT = "Create the other schema, and move the objects with ALTER ... SET SCHEMA."
+
+
+class Database(DescribedObject[DatabaseDescriptor]):
+    """A database.  Its objects are those of another `Place`, so DROP DATABASE does not go by dependencies."""
+
+    WORDS = ("DATABASE",)
+    LISTED_IN = "pg_database"
+    noun = "database"
+
+    @classmethod
+    def every(cls, place: Place) -> Iterable[Self]:
+        """List the databases of the cluster."""
+        return [cls(place, each) for each in place.catalog.databases()]
+
+    @classmethod
+    def find(cls, name: ObjectName, place: Place) -> Self | None:
+        """Find a database."""
+        found = place.catalog.database(name.parts[0])
+        return None if found is None else cls(place, found)
+
+    @classmethod
+    def missing(cls, name: ObjectName, place: Place) -> SqlError:
+        """Return the error for a name that no database has."""
+        return InvalidCatalogNameError(f'database "{name}" does not exist')
+
+    def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
+        """Rename it.  Other sessions that use it must connect anew."""
+        if any(database.name == name for database in editor.catalog.databases()):
+            raise DuplicateDatabaseError(f'database "{name}" already exists')
+        check_unused(self.name, self.place.database.name, "rename")
+        self.change(editor, name=name)
+
+    def forget_roles(self, editor: CatalogEditor, role_ids: set[int]) -> None:
+        """Remove the default privileges of and for some roles."""
+        left = tuple([each for each in self.held.default_grants if not {each.creator_id, each.grant.role_id} & role_ids])
+        if left != self.held.default_grants:
+            self.change(editor, default_grants=left)
+
+
+def check_unused(name: str, own: str, verb: str) -> None:
+    """Check that a database is neither the session's nor the default one.  Raises ObjectInUseError."""
+    if name in (own, DEFAULT_DATABASE):
+        why = "the session's database" if name == own else "the default database"
+        raise ObjectInUseError(f'cannot {verb} "{name}": it is {why}')
+
+
+class Schema(DescribedObject[SchemaDescriptor]):
+    """A schema other than `public`."""
+
+    WORDS = ("SCHEMA",)
+    LISTED_IN = "pg_namespace"
+    DUMPED_AS = "schema"
+    noun = "schema"
+
+    @classmethod
+    def every(cls, place: Place) -> Iterable[Self]:
+        """List the schemas."""
+        return [
+            cls(place, each)
+            for each in users_own(place.catalog, place.database.database_id, place.catalog.schemas(place.database.database_id))
+        ]
+
+    @classmethod
+    def find(cls, name: ObjectName, place: Place) -> Self | None:
+        """Find a schema.  Raises InvalidSchemaNameError, FeatureNotSupportedError."""
+        if name.parts[0] in VIRTUAL_SCHEMAS:
+            raise FeatureNotSupportedError(f'schema "{name}" cannot be changed or dropped: each database has it')
+        found = place.names.schema(name.parts[0])
+        return None if found is None else cls(place, found)
+
+    def definition(self) -> str:
+        """Return CREATE SCHEMA."""
+        return f"CREATE {self.written()}"
+
+    def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
+        """Rename it."""
+        if is_schema(name, self.place.names):
+            raise DuplicateSchemaError(f'schema "{name}" already exists')
+        if name == PUBLIC_SCHEMA:
+            raise FeatureNotSupportedError('a schema cannot be renamed to "public"', hint=_MOVE_HINT)
+        check_schema_name(name)
+        migrate_types([labels for labels in self.place.database.types if labels.schema_id == self.object_id], editor, self.place.session)
+        self.change(editor, name=name)
+
+
+def is_schema(name: str, names: Names) -> bool:
+    """Tell whether a schema has a name, a built-in one too."""
+    return name in VIRTUAL_SCHEMAS or names.schema_id(name) is not None
+
+
+def check_schema_name(name: str) -> None:
+    """Check that users may give a schema a name.  Raises ReservedNameError."""
+    if name.startswith("pg_"):
+        raise ReservedNameError(f'unacceptable schema name "{name}"', detail='The prefix "pg_" is reserved for system schemas.')
+
+
+class PublicSchema(CatalogObject):
+    """Schema `public`.  It has the id of its database, whose descriptor has its owner, its grants and its comment."""
+
+    WORDS = ("SCHEMA",)
+    LISTED_IN = "pg_namespace"
+    DUMPED_AS = "schema"
+    FIRST_GRANTS = (Grant(PUBLIC_ID, Right.USAGE),)
+    noun, name = "schema", PUBLIC_SCHEMA
+
+    def __init__(self, place: Place) -> None:
+        database = place.database
+        self.place, self.object_id, self.stored_in = place, database.database_id, ("database", database.database_id)
+        self.owner_id, self.grants, self.comment = database.owner_of_public, database.public_grants, database.public_comment
+
+    @classmethod
+    def every(cls, place: Place) -> Iterator[Self]:
+        """Yield it, unless it has been dropped."""
+        if place.database.has_public:
+            yield cls(place)
+
+    @classmethod
+    def find(cls, name: ObjectName, place: Place) -> Self | None:
+        """Find it by its name."""
+        return cls(place) if name.parts == (PUBLIC_SCHEMA,) and place.database.has_public else None
+
+    @property
+    def address(self) -> Address:
+        """It has PostgreSQL's oid."""
+        return Address(self.LISTED_IN, PUBLIC_OID)
+
+    @property
+    def is_owned_alone(self) -> bool:
+        """At first it belongs to the owner of the database."""
+        return self.place.database.public_owner_id is not None
+
+    def change(self, editor: CatalogEditor, **fields: Any) -> None:
+        """Store its owner, grants or comment.  No comment is an empty one, because None stands for that of PostgreSQL."""
+        self._store(editor, **{f"public_{name}": "" if value is None else value for name, value in fields.items()})
+
+    def create(self, editor: CatalogEditor, owner_id: int | None) -> None:
+        """Create it again, with only the grants that default privileges give.  owner_id: None for whoever owns the database."""
+        owner = None if owner_id is None else editor.catalog.role_by_id(owner_id)
+        grants = () if owner is None else first_grants((), "schema", 0, owner, self.place.database)
+        self._store(editor, has_public=True, public_owner_id=owner_id, public_grants=grants)
+
+    def remove(self, editor: CatalogEditor) -> None:
+        """Remove it with its grants, its comment and the default privileges in it."""
+        left = tuple([each for each in self._current(editor).default_grants if each.schema_id != 0])
+        self._store(editor, has_public=False, public_owner_id=None, public_grants=(), public_comment="", default_grants=left)
+
+    def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
+        """Refuse to rename it."""
+        raise FeatureNotSupportedError('schema "public" cannot be renamed', hint=_MOVE_HINT)
+
+    def give_to_database_owner(self, editor: CatalogEditor, access: Access) -> None:
+        """Let it belong to whoever owns the database.  Raises InsufficientPrivilegeError."""
+        if self.is_owned_alone:
+            database = self.place.database
+            access.check_owner(database)
+            self._store(editor, public_owner_id=None, public_grants=with_new_owner(self.grants, self.owner_id, database.owner_id))
+
+    def _current(self, editor: CatalogEditor) -> DatabaseDescriptor:
+        database = editor.current(self.place.database)
+        assert database is not None, "the session's"
+        return database
+
+    def _store(self, editor: CatalogEditor, **fields: Any) -> None:
+        editor.put(msgspec.structs.replace(self._current(editor), **fields))
+        # The statement has checked the rights on the schema, whose owner need not own the database.
+        editor.excused.add(self.stored_in)

@@ -1,0 +1,80 @@
+"""The rules between a partition and its parent that any change of the catalogue must keep.
+
+Not here: the statements that create, attach and detach partitions (`dsdb.sql.ddl.schema.partitions`).
+"""
+
+import msgspec
+
+from dsdb.sql.bind.definitions.inherited_parts import row_triggers
+from dsdb.sql.bind.definitions.partitions import key_column_names
+from dsdb.sql.catalog.catalog import Catalog, Changes
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.errors import DependentObjectsError, InvalidTableDefinitionError, WrongObjectTypeError
+
+_replace = msgspec.structs.replace
+
+
+def note_partitions(parent: TableDescriptor, editor: CatalogEditor, *, may_have_rows: bool) -> None:
+    """Note that a table gets or loses a partition, unless it is being dropped."""
+    table = editor.current(parent)
+    if table is not None and (key := table.partition_key) is not None:
+        editor.put(_replace(table, partition_key=_replace(key, generation=key.generation + 1, moves=key.moves + may_have_rows)))
+
+
+def changes_partitions(changes: Changes) -> bool:
+    """Tell whether a table gets or loses a partition, which needs the commit of a transaction with its fences."""
+    pairs = [(old, new) for old, new in changes.values() if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor)]
+    return any(
+        old.partition_key and new.partition_key and old.partition_key.generation != new.partition_key.generation for old, new in pairs
+    )
+
+
+def refuse_key_column(table: TableDescriptor, name: str, catalog: Catalog, verb: str) -> None:
+    """Raise InvalidTableDefinitionError if a column is in the partition key of a table or an ancestor.  verb: `drop` or `alter`."""
+    if name in key_column_names(table):
+        raise InvalidTableDefinitionError(
+            f'cannot {verb} column "{name}" because it is part of the partition key of relation "{table.name}"'
+        )
+    if any(name in key_column_names(each) for each in catalog.ancestors(table.table_id)):
+        raise InvalidTableDefinitionError(f'cannot {verb} inherited column "{name}"')
+
+
+def check_partition_change(old: TableDescriptor, new: TableDescriptor, editor: CatalogEditor) -> None:
+    """Check that a partition changes nothing that it has from its parent.  Raises SqlErrors."""
+    known = None if old.partition_of is None or new.partition_of is None else editor.catalog.table_by_id(new.partition_of.parent_id)
+    parent = known and editor.current(known)
+    if parent is None:
+        return
+    if new.table_id not in editor.following:
+        _check_columns(old, new, parent)
+    indexes = {index.name for index in parent.indexes} - {index.parent_index for index in (new.primary, *new.indexes)}
+    keys = {key.name for key in parent.foreign_keys} - {key.parent_key for key in new.foreign_keys}
+    checks = {check.name for check in parent.checks} - {check.name for check in new.checks}
+    lost = [index for index in (old.primary, *old.indexes) if index.parent_index in indexes]
+    for index in [each for each in lost if not each.is_constraint and each is not old.primary]:
+        message = f"cannot drop index {index.name} because index {index.parent_index} requires it"
+        raise DependentObjectsError(message, hint=f"You can drop index {index.parent_index} instead.")
+    names = [*[index.name for index in lost], *[key.name for key in old.foreign_keys if key.parent_key in keys]]
+    for name in (*names, *[check.name for check in old.checks if check.name in checks]):
+        raise InvalidTableDefinitionError(f'cannot drop or rename inherited constraint "{name}" of relation "{old.name}"')
+    for name in sorted((row_triggers(old).keys() & row_triggers(parent).keys()) - row_triggers(new).keys()):
+        own, above = [f"trigger {name} on table {each.name}" for each in (old, parent)]
+        raise DependentObjectsError(f"cannot drop or rename {own} because {above} requires it", hint=f"You can change {above} instead.")
+
+
+def _check_columns(old: TableDescriptor, new: TableDescriptor, parent: TableDescriptor) -> None:
+    above = {column.name: column for column in parent.columns if not column.hidden}
+    before, after = [{column.column_id: column for column in each.columns if not column.hidden} for each in (old, new)]
+    if any(number not in before and column.name not in above for number, column in after.items()):
+        raise WrongObjectTypeError("cannot add column to a partition")
+    for number, was in before.items():
+        column, inherited = after.get(number), above.get(was.name)
+        if inherited is None:
+            continue
+        if column is None or column.name != was.name:
+            raise InvalidTableDefinitionError(f'cannot {"drop" if column is None else "rename"} inherited column "{was.name}"')
+        if column.type not in (was.type, inherited.type) or (was.generated and inherited.generated and not column.generated):
+            raise InvalidTableDefinitionError(f'cannot alter inherited column "{was.name}"')
+        if column.nullable and not was.nullable and not inherited.nullable:
+            raise InvalidTableDefinitionError(f'column "{was.name}" is marked NOT NULL in parent table')

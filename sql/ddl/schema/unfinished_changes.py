@@ -1,0 +1,126 @@
+"""Lets a statement wait for the unfinished change of a table that it needs.
+
+Outside a transaction block, DROP and TRUNCATE wait for nothing: they end the change.  In a block they wait, too, because the change would
+go on until COMMIT.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+import trio
+
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.draft import NotAtOnceError
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.ddl.schema.writers import wait_for_holders
+from dsdb.sql.errors import LockNotAvailableError, SqlError
+from dsdb.sql.ports.transactions import DeadlineExceededError
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.locks.lock_rows import table_lock
+
+WAIT_S = 60.0
+"""How long a statement waits, unless lock_timeout is set."""
+_POLL_S = 0.01
+_POLLS = 50
+"""Checks of the local catalogue, before the node renews its lease to look again."""
+
+T = TypeVar("T")
+
+
+class BusyTableError(Exception):
+    """Another statement is changing a table that this one needs."""
+
+    def __init__(self, table: TableDescriptor) -> None:
+        super().__init__(table.name)
+        self.table = table
+
+
+class _Watched(Catalog):
+    """A catalogue that notes whether someone asks for a table with an unfinished change, or for one of its indexes."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self.__dict__.update(catalog.__dict__)
+        self.busy: TableDescriptor | None = None
+
+    def table(self, database_id: int, name: str) -> TableDescriptor | None:
+        """Return a table by its exact name."""
+        found = super().table(database_id, name)
+        if found is not None and found.pending:
+            self.busy = found
+        return found
+
+    def index(self, schema_id: int, name: str) -> tuple[TableDescriptor, IndexDescriptor] | None:
+        """Return an index by its exact name, with its table."""
+        found = super().index(schema_id, name)
+        if found is not None and found[0].pending:
+            self.busy = found[0]
+        return found
+
+
+async def edit_idle(edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor) -> T:
+    """Call a function that edits tables.  Raises BusyTableError if it has looked at one with an unfinished change."""
+    catalog = editor.catalog
+    seen = editor.catalog = _Watched(catalog)
+    try:
+        found = await edit(editor)
+    except SqlError as error:
+        # It may be wrong: for instance, a column that is being added exists, but is hidden.
+        if seen.busy is not None:
+            raise BusyTableError(seen.busy) from error
+        raise
+    finally:
+        editor.catalog = catalog
+    busy = seen.busy or busy_table(editor)
+    if busy is not None:
+        raise BusyTableError(busy)
+    return found
+
+
+def busy_table(editor: CatalogEditor) -> TableDescriptor | None:
+    """Return a table with an unfinished change that an editor changes; None if there is none."""
+    return next((old for old, _ in editor.changes.values() if isinstance(old, TableDescriptor) and old.pending), None)
+
+
+async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
+    """Wait, within a block, until no other change of a table is unfinished.
+
+    Raises LockNotAvailableError; DeadlineExceededError after a wait, because the transaction uses an older version of the table.
+    """
+    if table.pending and execution.exclusion is not None:
+        raise NotAtOnceError
+    if table.pending:
+        execution.release_catalog()  # otherwise the change would wait for this statement
+        give_up_at = deadline_of(execution)
+        if execution.session.settings.is_postgres_mode:
+            # The change may be waiting for this transaction, and the search for deadlocks sees only this kind of wait.
+            await wait_for_holders([table_lock(table, LockMode.SHARE_UPDATE_EXCLUSIVE)], execution, lambda held: (held.transaction,))
+        await wait_for_change(table, execution, give_up_at)
+        raise DeadlineExceededError(f'table "{table.name}" was changed meanwhile')
+
+
+def deadline_of(execution: Execution) -> float:
+    """Return when a statement that begins to wait now gives up."""
+    return trio.current_time() + (execution.session.lock_timeout_ms / 1000 or WAIT_S)
+
+
+async def wait_for_change(table: TableDescriptor, execution: Execution, give_up_at: float) -> None:
+    """Wait until the unfinished change of a table has ended.  Raises LockNotAvailableError."""
+    catalogs, polls = execution.services.catalogs, 0
+    while True:
+        catalog = await catalogs.acquire()
+        catalogs.release(catalog)
+        found = catalog.table_by_id(table.table_id)
+        if found is None or table.pending[0].job_id not in [pending.job_id for pending in found.pending]:
+            return
+        if trio.current_time() > give_up_at:
+            raise LockNotAvailableError(
+                f'canceling statement due to lock timeout: table "{table.name}" is being changed',
+                detail=f"Job {table.pending[0].job_id} runs: {table.pending[0].statement}",
+                hint="SHOW JOBS shows its progress, CANCEL JOB ends it.",
+            )
+        await trio.sleep(_POLL_S)
+        polls += 1
+        if polls % _POLLS == 0:
+            await catalogs.renew()

@@ -1,0 +1,94 @@
+"""Access control lists as texts: `ada=rw*/root` lets ada read and write, and pass on the right to write; root has granted it.
+
+An object that has only its default rights has none.  Clients then ask for the default ones.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from dsdb.sql.catalog.grants.chains import in_order_of_granting
+from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
+from dsdb.sql.ddl.objects.catalog_object import CatalogObject
+from dsdb.sql.errors import InvalidParameterError, InvalidTextError
+from dsdb.sql.pg_catalog.postgres.names import read_object, write_object
+from dsdb.sql.pg_catalog.postgres.shown import Shown
+
+_NAMES = "INSERT SELECT UPDATE DELETE TRUNCATE REFERENCES TRIGGER EXECUTE USAGE CREATE TEMPORARY CONNECT SET ALTER_SYSTEM"
+_RIGHTS = {letter: name.replace("_", " ") for letter, name in zip("arwdDxtXUCTcsA", _NAMES.split())}
+_DEFAULTS_TEXT = "r:/arwdDxt s:/rwU d:Tc/CTc n:/UC f:X/X l:U/U T:U/U t:/C c:/ L:/rw F:/U S:/U p:/sA"
+_DEFAULTS = {kind: tuple(rights.split("/")) for kind, rights in (item.split(":") for item in _DEFAULTS_TEXT.split())}
+"""By kind of object: the rights of everybody, and those of the owner."""
+
+
+def default_list(shown: Shown, kind: str, owner: int) -> tuple[str, ...]:
+    """Return the list of an object without one.  kind: as acldefault() takes it, such as r for a table."""
+    if kind not in _DEFAULTS:
+        raise InvalidTextError(f'unrecognized object type abbreviation: "{kind}"')
+    name = write_object(shown, "regrole", owner)
+    everybody, own = _DEFAULTS[kind]
+    return tuple([f"{grantee}={rights}/{name}" for grantee, rights in (("", everybody), (name, own)) if rights])
+
+
+def list_item(shown: Shown, grantee: int, grantor: int, right: str, is_grantable: bool) -> str:
+    """Answer makeaclitem().  grantee: 0 for PUBLIC.  Raises InvalidParameterError."""
+    letter = next((each for each, name in _RIGHTS.items() if name == {"TEMP": "TEMPORARY"}.get(right.upper(), right.upper())), None)
+    if letter is None:
+        raise InvalidParameterError(f'unrecognized privilege type: "{right}"')
+    to, by = (write_object(shown, "regrole", oid) if oid else "" for oid in (grantee, grantor))
+    return f"{to}={letter}{'*' * is_grantable}/{by or 0}"
+
+
+def listed_rights(shown: Shown, items: Sequence[str | None]) -> tuple[str, ...]:
+    """Return each single right as `grantor,grantee,right,whether it can be passed on`, with oids."""
+    return tuple([right for item in items if item is not None for right in _rights(shown, item)])
+
+
+def _rights(shown: Shown, item: str) -> Iterator[str]:
+    grantee, _, rest = item.rpartition("=")
+    letters, _, grantor = rest.partition("/")
+    if not grantor or any(letter not in _RIGHTS and letter != "*" for letter in letters):
+        raise InvalidTextError(f'invalid access control list item: "{item}"')
+    to, by = (read_object(shown, "regrole", name) if name else 0 for name in (grantee, grantor))
+    for letter, following in zip(letters, f"{letters[1:]} "):
+        if letter != "*":
+            yield f"{by},{to},{_RIGHTS[letter]},{following == '*'}"
+
+
+_LETTERS = {right: letter for letter, name in _RIGHTS.items() if (right := Right.__members__.get(name)) is not None}
+"""In the order in which PostgreSQL writes them."""
+
+
+def shown_list(
+    shown: Shown, kind: str, owner_id: int, grants: Sequence[Grant], column_id: int = 0, *, is_always: bool = False
+) -> tuple[str, ...] | None:
+    """Return the list of an object, or of one of its columns; None if it is the default one.
+
+    kind: as of `default_list`; is_always: return also a default list.
+    """
+    # pg_dump repeats the grants in the order of the list.
+    kept = [grant for grant in in_order_of_granting(grants) if grant.column_id == column_id]
+    if not kept and not is_always:
+        return None
+    owner = shown.role_text(owner_id)
+    # The owner has all rights on the object, so a grant to itself adds only options.  A column's list has no such first item.
+    own = [] if column_id else [grant for grant in kept if grant.role_id == owner_id and grant.grantor_id in (OWNER_ID, owner_id)]
+    options = {letter for grant in own for right, letter in _LETTERS.items() if grant.grantable & right}
+    letters = "".join([letter + "*" * (letter in options) for letter in _DEFAULTS[kind][1]])
+    others = [grant for grant in kept if grant not in own]
+    items = [f"{shown.role_text(grant.role_id)}={_letters(grant)}/{_grantor(shown, grant, owner_id)}" for grant in others]
+    return tuple(items) if column_id else (f"{owner}={letters}/{owner}", *items)
+
+
+def object_list(shown: Shown, kind: str, held: CatalogObject) -> tuple[str, ...] | None:
+    """Do the same as `shown_list` for an object on which PUBLIC has rights by default.  As in PostgreSQL, these come first."""
+    if held.grants == held.FIRST_GRANTS:
+        return None
+    owner_id = shown.database.owner_id if held.owner_id is None else held.owner_id
+    return tuple(sorted(shown_list(shown, kind, owner_id, held.grants, is_always=True) or (), key=lambda item: not item.startswith("=")))
+
+
+def _grantor(shown: Shown, grant: Grant, owner_id: int) -> str:
+    return shown.role_text(owner_id if grant.grantor_id == OWNER_ID else grant.grantor_id)
+
+
+def _letters(grant: Grant) -> str:
+    return "".join([letter + "*" * bool(grant.grantable & right) for right, letter in _LETTERS.items() if grant.rights & right])

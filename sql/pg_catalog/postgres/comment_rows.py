@@ -1,0 +1,100 @@
+"""Comments in the catalogue: pg_description, pg_shdescription, and the functions that look one up."""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import TypeAlias
+
+from dsdb.sql.catalog.code.extensions import EXTENSIONS
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oids, schema_oid
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
+from dsdb.sql.pg_catalog.postgres.composite_rows import composites, find_composite
+from dsdb.sql.pg_catalog.postgres.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
+from dsdb.sql.pg_catalog.postgres.shown import Shown, relation_oid
+
+_Comments: TypeAlias = Mapping[str, Callable[[Shown], Iterable[tuple[int, str | None]]]]
+"""Oids and comments of objects, by the table that lists them."""
+
+_PUBLIC_COMMENT = "standard public schema"
+_BUILT_IN = ("pg_extension", "pg_namespace")
+_OF_SHARED_OBJECTS: _Comments = {
+    "pg_database": lambda shown: [(object_oid(each.database_id), each.comment) for each in shown.catalog.databases()],
+    "pg_authid": lambda shown: [(role_oid(each.role_id), each.comment) for each in shown.catalog.roles()],
+}
+
+
+def _built_in(shown: Shown) -> dict[str, dict[int, str]]:
+    """Return the comments that no user has written, as `Shown.comments` has the others."""
+    public = {schema_oid(0): _PUBLIC_COMMENT} if shown.database.public_comment is None else {}
+    extensions = {each.oid: each.comment for each in EXTENSIONS.values() if each.is_built_in}
+    return {"pg_extension": extensions, "pg_namespace": public}
+
+
+def description_rows(shown: Shown) -> Rows:
+    """Yield pg_description: the comments."""
+
+    def row(oid: int, catalog_id: int, part: int, text: str | None) -> Rows:
+        if text is not None:
+            yield {"objoid": oid, "classoid": catalog_id, "objsubid": part, "description": text}
+
+    for catalog, comments in (*(_built_in(shown).items() if shown.has_others else ()), *shown.comments.items()):
+        for oid, text in comments.items():
+            yield from row(oid, CATALOG_TABLES[catalog].table_id, 0, text)
+    for table in shown.relations():
+        oid = relation_oid(table)
+        yield from row(oid, PG_CLASS, 0, table.comment)
+        if not isinstance(table, TableDescriptor):
+            continue
+        for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
+            yield from row(oid, PG_CLASS, number, column.comment)
+        for part, each in row_constraint_oids(table):
+            yield from row(part, PG_CONSTRAINT, 0, each.comment)
+    for composite in composites(shown):
+        for name, text in composite.comments:
+            yield from row(object_oid(composite.type_id), PG_CLASS, composite.names.index(name) + 1, text)
+    for found in shown.indexes():
+        yield from row(found.oid, PG_CLASS, 0, found.comment)
+        if found.is_constraint:
+            yield from row(found.oid, PG_CONSTRAINT, 0, found.index.comment)
+
+
+def shared_description_rows(shown: Shown) -> Rows:
+    """Yield pg_shdescription: the comments on databases and roles."""
+    for catalog, comments in _OF_SHARED_OBJECTS.items():
+        for oid, text in comments(shown):
+            if text is not None:
+                yield {"objoid": oid, "classoid": CATALOG_TABLES[catalog].table_id, "description": text}
+
+
+def object_comment(shown: Shown, oid: int, catalog: str | None = None) -> str | None:
+    """Return obj_description().  catalog: the table that lists the object; None for any."""
+    if catalog is None:
+        tables = ("pg_class", "pg_constraint", *_BUILT_IN, *shown.comments)
+        return next(filter(None, (object_comment(shown, oid, each) for each in tables)), None)
+    if catalog not in ("pg_class", "pg_constraint"):
+        return shown.comments.get(catalog, {}).get(oid) or (_built_in(shown)[catalog].get(oid) if catalog in _BUILT_IN else None)
+    if catalog == "pg_class" and (relation := shown.relation(oid)) is not None:
+        return relation.comment
+    if catalog == "pg_constraint" and (constraint := shown.row_constraint(oid)) is not None:
+        return constraint[1].comment
+    index = shown.index(oid)
+    if index is None and catalog == "pg_constraint":
+        return shown.comments.get(catalog, {}).get(oid)
+    if index is not None and catalog == "pg_class":
+        return index.comment
+    return index.index.comment if index is not None and index.is_constraint and catalog == "pg_constraint" else None
+
+
+def column_comment(shown: Shown, oid: int, number: int) -> str | None:
+    """Return col_description().  Number 0 stands for the relation."""
+    if number == 0:
+        return object_comment(shown, oid, "pg_class")
+    if (composite := find_composite(shown, oid)) is not None:
+        return dict(composite.comments).get(composite.names[number - 1]) if 0 < number <= len(composite.names) else None
+    found = shown.relation(oid)
+    columns = [column for column in found.columns if not column.hidden] if isinstance(found, TableDescriptor) else []
+    return columns[number - 1].comment if 0 < number <= len(columns) else None
+
+
+def shared_comment(shown: Shown, oid: int, catalog: str) -> str | None:
+    """Return shobj_description()."""
+    return dict(_OF_SHARED_OBJECTS[catalog](shown)).get(oid) if catalog in _OF_SHARED_OBJECTS else None

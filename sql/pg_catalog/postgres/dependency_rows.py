@@ -1,0 +1,127 @@
+"""Rows of the tables that say which objects need which others: pg_depend, pg_shdepend, and the rules of views in pg_rewrite.
+
+    view ◀─ i ── its rule ── n ─▶ each column that the view reads        index ── a ─▶ its columns, or ── i ─▶ its constraint
+
+`n`: the object keeps the other one from being dropped; `a`: it is dropped with the other one; `i`: it is a part of the other one;
+`e`: it is a member of an extension.
+
+Invariants:
+- They show the graph by which DROP goes (`dsdb.sql.ddl.objects`), and add the objects that only PostgreSQL's catalogue has.
+- No object of a user is listed as depending on a built-in object, as in PostgreSQL.
+"""
+
+from collections.abc import Iterator
+
+from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
+from dsdb.sql.bind.definitions.needed_keys import tables_of_needed_keys
+from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
+from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, type_oid
+from dsdb.sql.catalog.roles import ROOT_ID
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
+from dsdb.sql.ddl.objects.catalog_object import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject
+from dsdb.sql.ddl.objects.containers import Database, PublicSchema
+from dsdb.sql.ddl.objects.members import Routine
+from dsdb.sql.ddl.objects.relations import Table
+from dsdb.sql.ddl.objects.table_parts import ForeignKey, Index, ViewQuery, column_address
+from dsdb.sql.pg_catalog.postgres.extension_rows import members_of
+from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows, parent_index
+from dsdb.sql.pg_catalog.postgres.shown import Shown, relation_oid
+from dsdb.sql.types.sql_type import array_of
+
+Dependency = tuple[Address, Address, str]
+"""The dependent object, the one that it needs, and the letter of their relationship."""
+
+
+def _fields(address: Address, prefix: str = "") -> Fields:
+    """Return the three columns that hold an address.  prefix: of their names."""
+    table_id = CATALOG_TABLES[address.table].table_id
+    return {f"{prefix}classid": table_id, f"{prefix}objid": address.oid, f"{prefix}objsubid": address.column}
+
+
+def _shown_objects(shown: Shown) -> Iterator[tuple[CatalogObject, Address]]:
+    for each in shown.objects():
+        if (address := each.address) is not None:
+            yield each, address
+
+
+def dependency_rows(shown: Shown) -> Rows:
+    """Yield pg_depend."""
+    extensions = shown.extensions if shown.has_others else []
+    found = [(Address(*member), each.address, "e") for each in extensions for member in members_of(each.extension)]
+    for each, own in _shown_objects(shown):
+        found += [(own, needed, strength) for needed, strength in _needs(shown, each)]
+        found += _of_postgres(shown, each, own)
+    for dependent, needed, kind in dict.fromkeys(found):
+        yield _fields(dependent) | _fields(needed, "ref") | {"deptype": kind}
+
+
+def _needs(shown: Shown, each: CatalogObject) -> Iterator[tuple[Address, str]]:
+    """Yield what an object needs: of a table, the columns in place of the whole, if it uses any."""
+    covered: set[tuple[int, bool]] = set()
+    for need in each.needed_columns():
+        table = shown.catalog.table_by_id(need.object_id)
+        if table is not None and (column := column_address(table, need.column_id)) is not None:
+            covered.add((need.object_id, need.strength == NORMAL))
+            yield column, need.strength
+    for need in each.needs():
+        needed = shown.object(need.object_id)
+        if need.type is not None:
+            yield Address("pg_type", type_oid(need.type)), need.strength
+        elif need.strength != INTERNAL and (need.object_id, need.strength == NORMAL) not in covered and needed and needed.address:
+            yield needed.address, need.strength
+
+
+def _of_postgres(shown: Shown, each: CatalogObject, own: Address) -> Iterator[Dependency]:
+    """Yield the dependencies of an object that only PostgreSQL has, such as those of its array type."""
+    if (type_ := shown.names.type_by_id(each.object_id) if own.table == "pg_type" or isinstance(each, Table) else None) is not None:
+        named, relation = Address("pg_type", type_oid(type_)), Address("pg_class", object_oid(each.object_id))
+        yield Address("pg_type", type_oid(array_of(type_))), named, INTERNAL
+        if type_.row_type_id == each.object_id:
+            yield (named, relation, INTERNAL) if isinstance(each, Table) else (relation, named, INTERNAL)
+    match each:
+        case Routine() if each.held.language != "sql" and each.held.aggregate is None:
+            yield own, Address("pg_language", LANGUAGE_OIDS[each.held.language]), NORMAL
+        case Routine():
+            for table_id, name in conflict_targets(each.held):
+                table = shown.catalog.table_by_id(table_id)
+                for index in () if table is None else (table.primary, *table.indexes):
+                    if table is not None and index.name == name:
+                        yield own, Address("pg_constraint", index_oid(table, index)), NORMAL
+        case Index() if own.table == "pg_constraint":
+            yield Address("pg_class", own.oid), own, INTERNAL
+        case Index() if len(each.held.expressions) == len(each.held.columns) and not each.held.stored:
+            yield own, Address("pg_class", relation_oid(each.table)), AUTOMATIC
+        case ForeignKey() if (key := parent_index(shown, each.held)[1]) is not None:
+            yield own, Address("pg_class", key.oid), NORMAL
+        case ViewQuery():
+            yield from ((own, Address("pg_class", relation_oid(each.table)), strength) for strength in (INTERNAL, NORMAL))
+            for keyed in tables_of_needed_keys(each.table, shown.catalog, shown.execution.session):
+                yield own, Address("pg_constraint", index_oid(keyed, keyed.primary)), NORMAL
+
+
+def rule_rows(shown: Shown) -> Rows:
+    """Yield pg_rewrite: each view has the one rule that PostgreSQL would run for it."""
+    for view in shown.tables():
+        if view.query is not None:
+            names: Fields = {"oid": rule_oid(view), "rulename": "_RETURN", "ev_class": relation_oid(view)}
+            yield {**names, "ev_type": "1", "ev_enabled": "O", "is_instead": True}
+
+
+def role_dependency_rows(shown: Shown) -> Rows:
+    """Yield pg_shdepend for this database: the objects that a role owns (o), has rights on (a), or has policies for (r)."""
+    databases = [(each, each.address) for each in Database.every(shown.place)] if shown.has_others else []
+    for each, own in (*databases, *_shown_objects(shown)):
+        assert own is not None, each.name
+        database = 0 if isinstance(each, Database) else object_oid(shown.database_id)
+        for dependent, role_id, kind in dict.fromkeys(_roles_of(each, own)):
+            if role_id > ROOT_ID:  # the others cannot be dropped
+                yield _fields(dependent) | _fields(Address("pg_authid", role_oid(role_id)), "ref") | {"dbid": database, "deptype": kind}
+
+
+def _roles_of(each: CatalogObject, own: Address) -> Iterator[tuple[Address, int, str]]:
+    if each.owner_id is not None and (each.is_owned_alone or not isinstance(each, PublicSchema)):
+        yield own, each.owner_id, "o"
+    for grant in each.grants:
+        if grant.role_id != each.owner_id:
+            yield (column_address(each.held, grant.column_id) if isinstance(each, Table) else None) or own, grant.role_id, "a"
+    yield from ((own, role_id, "r") for role_id in each.named_roles())

@@ -1,0 +1,152 @@
+"""Rows of the tables about publications, replication slots and the sessions that stream from them."""
+
+import json
+from collections.abc import Iterator
+
+from dsdb.sql.bind.definitions.publications import row_filter
+from dsdb.sql.catalog.code.publications import COMMANDS, ListedTable, PublicationDescriptor
+from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, TableDescriptor
+from dsdb.sql.catalog.jobs.replication_slots import PLUGIN
+from dsdb.sql.catalog.object_ids import object_oid, role_oid, schema_oid
+from dsdb.sql.catalog.published_tables import Published, published_by
+from dsdb.sql.ddl.objects.publications import PublicationSchema, PublicationTable
+from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.pg_catalog.hidden_values import Viewer
+from dsdb.sql.pg_catalog.postgres.activity_rows import all_sessions
+from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
+from dsdb.sql.pg_catalog.postgres.shown import USER_OID, Shown, Wanted, attribute_numbers
+from dsdb.sql.ports.cluster import SenderInfo
+from dsdb.sql.session.context.replication_slots import abandoned_claim, existing_slots, retention
+from dsdb.sql.types.builtin.pg_lsn import lsn_text
+from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
+
+
+def publication_rows(shown: Shown) -> Rows:
+    """Yield pg_publication."""
+    for each in shown.catalog.publications(shown.database_id):
+        yield {
+            "oid": object_oid(each.publication_id),
+            "pubname": each.name,
+            "pubowner": role_oid(each.owner_id),
+            "puballtables": each.has_all_tables,
+            **{f"pub{command}": command in each.commands for command in COMMANDS},
+            "pubviaroot": each.is_via_root,
+        }
+
+
+def listed_schema_rows(shown: Shown) -> Rows:
+    """Yield pg_publication_namespace."""
+    for each in PublicationSchema.every(shown.place):
+        yield {"oid": each.oid, "pnpubid": object_oid(each.publication.object_id), "pnnspid": schema_oid(each.held.schema_id)}
+
+
+def listed_table_rows(shown: Shown) -> Rows:
+    """Yield pg_publication_rel."""
+    for each in PublicationTable.every(shown.place):
+        yield {
+            "oid": each.oid,
+            "prpubid": object_oid(each.publication.object_id),
+            "prrelid": object_oid(each.listed_id),
+            "prqual": _filter(shown, each.held, each.table),
+            "prattrs": _numbers(each.held, each.table),
+        }
+
+
+def published_table_rows(shown: Shown) -> Rows:
+    """Yield pg_publication_tables."""
+    for publication in shown.catalog.publications(shown.database_id):
+        for each in _tables(shown, publication):
+            yield {
+                "pubname": publication.name,
+                "schemaname": shown.schema_name(each.shown),
+                "tablename": each.shown.name,
+                "attnames": tuple([column.name for column in each.columns]),
+                "rowfilter": _filter(shown, each.listed, each.shown),
+            }
+
+
+def publication_tables(shown: Shown, name: str) -> str:
+    """Return the rows of pg_get_publication_tables() as a JSON array.  Raises UndefinedObjectError."""
+    publication = next((each for each in shown.catalog.publications(shown.database_id) if each.name == name), None)
+    if publication is None:
+        raise UndefinedObjectError(f'publication "{name}" does not exist')
+    rows = []
+    for table, listed in _tables(shown, publication):
+        numbers = _numbers(listed, table)
+        rows.append([str(object_oid(table.table_id)), numbers and " ".join(map(str, numbers)), _filter(shown, listed, table)])
+    return json.dumps(rows, ensure_ascii=False)
+
+
+def _tables(shown: Shown, publication: PublicationDescriptor) -> Iterator[Published]:
+    """Yield the tables that subscribers know a publication by."""
+    for table in shown.catalog.tables(shown.database_id):
+        found = published_by(publication, table, shown.catalog)
+        if found is not None and found.shown is table and (publication.is_via_root or table.partition_key is None):
+            yield found
+
+
+def _filter(shown: Shown, listed: ListedTable | None, table: TableDescriptor) -> str | None:
+    text = row_filter(listed, table)
+    return None if text is None else shown.display().expression(text, table)
+
+
+def _numbers(listed: ListedTable | None, table: TableDescriptor) -> tuple[int, ...] | None:
+    return tuple(sorted(map(attribute_numbers(table).__getitem__, listed.columns))) if listed is not None and listed.columns else None
+
+
+async def slot_rows(shown: Shown, _: Wanted) -> list[Fields]:
+    """Return pg_replication_slots."""
+    services = shown.execution.services
+    slots, _absent = await existing_slots(services.begin())
+    if not slots:
+        return []
+    kept, txn = await retention(services), services.begin()
+    slots = [(slot, None if pid is None or await abandoned_claim(services, txn, slot.name) else pid) for slot, pid in slots]
+    # A sender stores its position only now and then.
+    senders = [info.sender for info in await all_sessions(shown)] if any(pid is not None for _, pid in slots) else []
+    confirmed = {sender.slot: sender.flushed for sender in senders if sender is not None}
+    return [
+        {
+            "slot_name": slot.name,
+            "plugin": PLUGIN,
+            "slot_type": "logical",
+            "datoid": object_oid(slot.database_id),
+            "database": (shown.catalog.database_by_id(slot.database_id) or IMPLICIT_DATABASE).name,
+            "temporary": slot.is_temporary,
+            "active": pid is not None,
+            "active_pid": pid,
+            "restart_lsn": lsn_text(slot.restart) if kept.left(slot) else None,
+            "confirmed_flush_lsn": lsn_text(max(slot.position, confirmed.get(slot.name, 0))),
+            "wal_status": kept.status(slot),
+            "safe_wal_size": kept.left(slot) or None,
+            "two_phase": slot.is_two_phase,
+        }
+        for slot, pid in slots
+    ]
+
+
+async def sender_rows(shown: Shown, _: Wanted) -> list[Fields]:
+    """Return pg_stat_replication."""
+    viewer, rows = Viewer(shown.execution), list[Fields]()
+    for info in await all_sessions(shown):
+        if info.sender is None:
+            continue
+        role = shown.catalog.role(info.user)
+        row: Fields = {"pid": info.pid, "usesysid": USER_OID if role is None else role_oid(role.role_id), "usename": info.user}
+        row |= {"application_name": info.application}
+        if viewer.is_own(info.user):
+            row |= {"client_addr": info.host or None, "client_port": info.port, "backend_start": info.opened_us} | _progress(info.sender)
+        rows.append(row)
+    return rows
+
+
+def _progress(sender: SenderInfo) -> Fields:
+    row: Fields = {"state": "catchup" if sender.is_behind else "streaming", "sent_lsn": lsn_text(sender.sent)}
+    for name, position in (("write", sender.written), ("flush", sender.flushed), ("replay", sender.applied)):
+        if position:
+            row |= {f"{name}_lsn": lsn_text(position), f"{name}_lag": (0, 0, _microseconds(sender.replied_at, position))}
+    return row | {"sync_priority": 0, "sync_state": "async", "reply_time": sender.reply_us}
+
+
+def _microseconds(later: Timestamp, earlier: Timestamp) -> int:
+    return max(later - earlier, 0) * 1000 >> COUNTER_BITS

@@ -1,0 +1,358 @@
+"""Rows of the tables about relations: pg_class, pg_attribute, pg_index, pg_constraint and the like."""
+
+from collections.abc import Iterator
+from itertools import repeat
+from typing import TypeAlias
+
+from dsdb.sql.bind.definitions.showing.display import Display
+from dsdb.sql.bind.definitions.used_columns import columns_in_order
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
+from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
+    ColumnDescriptor,
+    ForeignKeyAction,
+    ForeignKeyDescriptor,
+    IndexDescriptor,
+    SequenceDescriptor,
+    TableDescriptor,
+)
+from dsdb.sql.catalog.object_ids import (
+    collation_oid,
+    default_oid,
+    object_oid,
+    role_oid,
+    row_constraint_oids,
+    row_type_oid,
+    toast_oid,
+    trigger_oid,
+    type_oid,
+)
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.options.operator_classes import class_oids, shown_method
+from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
+from dsdb.sql.catalog.virtual.own_types import ROW_TYPE_OIDS
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.pg_catalog.postgres.access_lists import shown_list
+from dsdb.sql.pg_catalog.postgres.composite_rows import composite_class, composites
+from dsdb.sql.pg_catalog.postgres.domain_rows import domain_constraint_rows
+from dsdb.sql.pg_catalog.postgres.operator_names import exclusion_oids
+from dsdb.sql.pg_catalog.postgres.partition_rows import parent_of, parent_oid, partition_class, partition_oids
+from dsdb.sql.pg_catalog.postgres.shown import Index, Shown, attribute_numbers, relation_oid
+from dsdb.sql.pg_catalog.show_sequences import type_of_sequence
+from dsdb.sql.types.collation import built_in_collation
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.type_ids import entry_of, type_modifier
+from dsdb.storage.datum import Datum
+
+Fields: TypeAlias = dict[str, Datum]
+"""A row by column name.  Columns that it lacks are NULL in views, and 0, false or NULL in tables."""
+Rows: TypeAlias = Iterator[Fields]
+
+PG_CLASS, PG_CONSTRAINT = CATALOG_TABLES["pg_class"].table_id, CATALOG_TABLES["pg_constraint"].table_id
+_HEAP, _TOAST_SCHEMA = 2, 99
+_STORAGES = {"plain": "p", "main": "m", "external": "e", "extended": "x"}
+_ACTIONS = {
+    ForeignKeyAction.NO_ACTION: "a",
+    ForeignKeyAction.RESTRICT: "r",
+    ForeignKeyAction.CASCADE: "c",
+    ForeignKeyAction.SET_NULL: "n",
+    ForeignKeyAction.SET_DEFAULT: "d",
+}
+
+
+def class_rows(shown: Shown) -> Rows:
+    """Yield pg_class: tables, views, sequences and indexes."""
+    for relation in shown.relations():
+        common: Fields = {
+            "oid": relation_oid(relation),
+            "relname": relation.name,
+            "relnamespace": shown.schema_oid(relation),
+            "relowner": role_oid(relation.owner_id),
+            "relpersistence": persistence(shown, relation),
+            "relispopulated": True,
+            "relreplident": "n",
+            "relfilenode": relation_oid(relation),
+            "relacl": shown_list(shown, "r" if isinstance(relation, TableDescriptor) else "s", relation.owner_id, relation.grants),
+        }
+        if isinstance(relation, TableDescriptor):
+            yield common | _table_class(shown, relation) | partition_class(shown, relation)
+        else:
+            yield common | {"relkind": "S", "relnatts": len(sequence_table(relation).columns), "reltuples": 1.0}
+    yield from map(composite_class, composites(shown))
+    yield from _toast_rows(shown)
+    for found in shown.indexes():
+        yield {
+            "oid": found.oid,
+            "relname": found.index.name,
+            "relnamespace": shown.schema_oid(found.table),
+            "relowner": role_oid(found.table.owner_id),
+            "relam": ACCESS_METHODS[shown_method(found.table, found.index)].oid,
+            "reloptions": found.index.parameters or None,
+            "relpersistence": persistence(shown, found.table),
+            "relkind": "i" if found.table.partition_key is None else "I",
+            "relispartition": bool(found.index.parent_index),
+            "relhassubclass": found.table.partition_key is not None and bool(partition_oids(shown, found.oid)),
+            "relnatts": len(found.index.columns) + len(found.index.stored),
+            "reltuples": -1.0,
+            "relispopulated": True,
+            "relreplident": "n",
+            "relfilenode": found.oid if found.table.partition_key is None else 0,
+        }
+
+
+def _toast_rows(shown: Shown) -> Rows:
+    """Yield a TOAST table for each table with `toast.` parameters, because clients look for these there."""
+    for table in shown.tables():
+        if options := tuple([each.removeprefix(TOAST_PREFIX) for each in table.parameters if each.startswith(TOAST_PREFIX)]):
+            names: Fields = {"oid": toast_oid(table), "relname": f"pg_toast_{relation_oid(table)}", "relnamespace": _TOAST_SCHEMA}
+            yield names | {"relkind": "t", "relowner": role_oid(table.owner_id), "relpersistence": "p", "reloptions": options}
+
+
+def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
+    is_view = table.is_view or is_virtual(table)
+    parameters = [each for each in table.parameters if not each.startswith(TOAST_PREFIX)]
+    return {
+        "relkind": "m" if table.is_materialized else "v" if is_view else "r",
+        "reltype": ROW_TYPE_OIDS.get(table.table_id, 0) if is_virtual(table) else row_type_oid(table.table_id),
+        "relam": 0 if is_view else _HEAP,
+        "relnatts": sum(not column.hidden for column in table.columns),
+        "relhasindex": bool(shown.indexes_of(table)),
+        "relchecks": sum(check.not_null is None for check in table.checks),
+        "relhasrules": is_view or table.is_materialized,
+        "relreplident": "n" if is_view else table.replica_identity,
+        "relhastriggers": table.has_triggers,
+        "reltuples": -1.0,
+        "relispopulated": table.is_populated,
+        "relrowsecurity": table.has_row_security,
+        "relforcerowsecurity": table.forces_row_security,
+        "reloptions": tuple(parameters) or None,
+        "reltoastrelid": toast_oid(table) if len(parameters) < len(table.parameters) else 0,
+    }
+
+
+def persistence(shown: Shown, relation: TableDescriptor | SequenceDescriptor) -> str:
+    """Return t for a temporary relation, u for an unlogged one and for the sequences of its columns, else p."""
+    owner_id = relation.owner_table_id if isinstance(relation, SequenceDescriptor) else None
+    owner = None if owner_id is None else shown.catalog.table_by_id(owner_id)
+    is_unlogged = relation.is_unlogged or (owner is not None and owner.is_unlogged)
+    schema = shown.catalog.schema_by_id(relation.schema_id) if relation.schema_id else None
+    return "t" if schema is not None and schema.is_temporary else "u" if is_unlogged else "p"
+
+
+def estimated_rows(shown: Shown, oid: int) -> float | None:
+    """Return pg_class.reltuples of a table or an index; None if there are no statistics."""
+    table = shown.relation(oid) if (index := shown.index(oid)) is None else index.table
+    if not isinstance(table, TableDescriptor) or table.is_view or is_virtual(table):
+        return None
+    leaves = [each for each in shown.catalog.family(table.table_id) if each.partition_key is None]
+    known = [found.rows for found in map(shown.execution.services.statistics.of, leaves) if found is not None]
+    return float(sum(known)) if known else None
+
+
+def attribute_rows(shown: Shown) -> Rows:
+    """Yield pg_attribute: the columns of tables, views and sequences, and the keys of indexes."""
+    for relation in shown.relations():
+        table = relation if isinstance(relation, TableDescriptor) else sequence_table(relation)
+        for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
+            own: Fields = {"attrelid": relation_oid(relation), "attnum": number}
+            own["attacl"] = shown_list(shown, "r", table.owner_id, table.grants, column.column_id)
+            own["attnotnull"] = not column.nullable or table is not relation
+            own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
+            yield _type_columns(column.type) | _attribute(column) | own
+    for composite in composites(shown):
+        for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
+            yield _type_columns(type_) | {"attrelid": object_oid(composite.type_id), "attname": name, "attnum": number}
+    for found in shown.indexes():
+        types = {column.column_id: (column.name, column.type) for column in found.table.columns}
+        types |= {part.column_id: (part.word, part.type) for part in found.index.expressions}
+        targets = dict(enumerate(found.index.statistics_targets, start=1))
+        for number, column_id in enumerate([*(part.column_id for part in found.index.columns), *found.index.stored], start=1):
+            name, type_ = types[column_id]
+            own = {"attrelid": found.oid, "attname": name, "attnum": number, "attstattarget": targets.get(number, -1)}
+            yield _type_columns(type_) | own
+
+
+def _attribute(column: ColumnDescriptor) -> Fields:
+    identity = column.identity
+    return {
+        "attname": column.name,
+        "attstattarget": column.statistics_target,
+        "attstorage": _STORAGES.get(column.storage) or entry_of(column.type).storage,
+        "attcompression": column.compression[:1],
+        "attoptions": column.parameters or None,
+        "atthasdef": column.default is not None or column.generated is not None or (identity is not None and identity.is_default),
+        "attidentity": "" if identity is None or identity.is_default else "a" if identity.always else "d",
+        "attgenerated": "" if column.generated is None else "s",
+    }
+
+
+def _type_columns(type_: SqlType) -> Fields:
+    entry = entry_of(type_)
+    return {
+        "atttypid": type_oid(type_),
+        "atttypmod": type_modifier(type_),
+        "attlen": entry.size,
+        "attbyval": 0 < entry.size <= 8,
+        "attalign": entry.alignment,
+        "attstorage": entry.storage,
+        "attcollation": collation_oid(type_),
+        "attndims": int(type_.is_array),
+        "attislocal": True,
+        "attcacheoff": -1,
+        "attstattarget": -1,
+        "attcompression": "",
+        "attidentity": "",
+        "attgenerated": "",
+    }
+
+
+def default_rows(shown: Shown) -> Rows:
+    """Yield pg_attrdef: the expressions of DEFAULT and GENERATED."""
+    display = shown.display()
+    for table in shown.tables():
+        for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
+            text = display.default(column, table) if column.identity is None or column.identity.is_default else None
+            if column.generated is not None:
+                text = display.expression(column.generated, table)
+            if text is not None:
+                yield {"oid": default_oid(table, number), "adrelid": relation_oid(table), "adnum": number, "adbin": text}
+
+
+def index_rows(shown: Shown) -> Rows:
+    """Yield pg_index."""
+    for each in shown.indexes():
+        yield _index(each, shown.display())
+
+
+def _index(found: Index, display: Display) -> Fields:
+    index, numbers = found.index, attribute_numbers(found.table)
+    keys = [part.column_id for part in index.columns]
+    types = {column.column_id: column.type for column in found.table.columns} | {each.column_id: each.type for each in index.expressions}
+    return {
+        "indexrelid": found.oid,
+        "indrelid": relation_oid(found.table),
+        "indnatts": len(keys) + len(index.stored),
+        "indnkeyatts": len(keys),
+        "indisunique": found.is_primary or index.refuses_duplicates,
+        "indnullsnotdistinct": not index.nulls_distinct,
+        "indisprimary": found.is_primary or index.is_key,
+        "indisexclusion": bool(index.exclusion),
+        "indisclustered": index.is_clustered,
+        "indisreplident": index.is_replica_identity,
+        "indimmediate": not index.is_deferrable,
+        "indisvalid": index.is_valid,
+        "indisready": True,
+        "indislive": True,
+        "indkey": tuple([numbers.get(column_id, 0) for column_id in (*keys, *index.stored)]),
+        "indcollation": tuple([_key_collation(types[column_id], name) for column_id, name in zip(keys, index.collations or repeat(""))]),
+        "indclass": class_oids(found.table, index),
+        "indoption": tuple([part.descending + 2 * (part.descending != (at in index.other_nulls)) for at, part in enumerate(index.columns)]),
+        "indexprs": ", ".join([display.expression(each.text, found.table) for each in index.expressions]) or None,
+        "indpred": None if index.predicate is None else display.expression(index.predicate, found.table),
+    }
+
+
+def _key_collation(type_: SqlType, name: str) -> int:
+    return collation_oid(type_.with_collation(built_in_collation(name)) if name else type_)
+
+
+def constraint_rows(shown: Shown) -> Rows:
+    """Yield pg_constraint."""
+    if shown.has_others:
+        yield from domain_constraint_rows(shown)
+    for table in (table for table in shown.tables() if not is_virtual(table)):
+        common: Fields = {
+            "connamespace": shown.schema_oid(table),
+            "conrelid": relation_oid(table),
+            "convalidated": True,
+            "conislocal": True,
+            "connoinherit": True,
+            "confupdtype": " ",
+            "confdeltype": " ",
+            "confmatchtype": " ",
+        }
+        numbers = attribute_numbers(table)
+        for found in shown.indexes_of(table):
+            if found.is_constraint:
+                key = [numbers.get(part.column_id, 0) for part in found.index.columns]
+                kind = "p" if found.is_primary or found.index.is_key else "x" if found.index.exclusion else "u"
+                own: Fields = {
+                    "oid": found.oid,
+                    "conname": found.index.name,
+                    "contype": kind,
+                    "conindid": found.oid,
+                    "conkey": tuple(key),
+                    "conexclop": exclusion_oids(table, found.index),
+                }
+                yield common | own | _timing(found.index) | _inherited(parent_oid(shown, found.oid) if found.index.parent_index else None)
+        for trigger in table.triggers:
+            if trigger.is_constraint:
+                own = {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"}
+                yield common | own | _timing(trigger)
+        above = {each.name: oid for parent in filter(None, [parent_of(shown, table)]) for oid, each in row_constraint_oids(parent)}
+        for oid, constraint in row_constraint_oids(table):
+            if isinstance(constraint, ForeignKeyDescriptor):
+                yield common | {"oid": oid} | _foreign_key(shown, table, constraint) | _inherited(above.get(constraint.parent_key))
+            elif constraint.not_null is None:
+                yield common | {"oid": oid} | _check(table, constraint) | _inherited(0 if constraint.name in above else None)
+
+
+def _inherited(parent: int | None) -> Fields:
+    """Return the columns for a constraint that a partition has from its parent.  parent: 0 for a CHECK; None if it is the table's own."""
+    return {} if parent is None else {"conislocal": False, "coninhcount": 1, "conparentid": parent, "connoinherit": False}
+
+
+def _timing(found: IndexDescriptor | TriggerDescriptor) -> Fields:
+    return {"condeferrable": found.is_deferrable, "condeferred": found.is_deferred}
+
+
+def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
+    numbers = {table.column_by_id(column_id).name: number for column_id, number in attribute_numbers(table).items()}
+    key = tuple([numbers[name] for name in columns_in_order(found.expression) if name in numbers])
+    own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": found.is_no_inherit}
+    return own | {"conbin": found.expression, "conkey": key or None}
+
+
+def parent_index(shown: Shown, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:
+    """Return the table and the unique index that a foreign key refers to."""
+    parent = shown.catalog.table_by_id(found.parent_id)
+    assert parent is not None, "a parent table cannot be dropped alone"
+    keys = [each for each in shown.indexes_of(parent) if each.is_primary or (each.index.unique and each.index.predicate is None)]
+    return parent, next((each for each in keys if {part.column_id for part in each.index.columns} == set(found.parent_columns)), None)
+
+
+def _foreign_key(shown: Shown, table: TableDescriptor, found: ForeignKeyDescriptor) -> Fields:
+    parent, key = parent_index(shown, found)
+    numbers, theirs = attribute_numbers(table), attribute_numbers(parent)
+    return {
+        "conname": found.name,
+        "contype": "f",
+        "condeferrable": found.is_deferrable,
+        "condeferred": found.is_deferred,
+        "convalidated": found.is_valid,
+        "conindid": 0 if key is None else key.oid,
+        "confrelid": relation_oid(parent),
+        "confupdtype": _ACTIONS[found.on_update],
+        "confdeltype": _ACTIONS[found.on_delete],
+        "confmatchtype": "f" if found.is_full else "s",
+        "conkey": tuple([numbers[column_id] for column_id in found.columns]),
+        "confdelsetcols": tuple([numbers[column_id] for column_id in found.delete_columns]) or None,
+        "confkey": tuple([theirs[column_id] for column_id in found.parent_columns]),
+    }
+
+
+def sequence_rows(shown: Shown) -> Rows:
+    """Yield pg_sequence."""
+    for found in shown.relations():
+        if isinstance(found, SequenceDescriptor):
+            yield {
+                "seqrelid": relation_oid(found),
+                "seqtypid": type_oid(type_of_sequence(shown.catalog, found)),
+                "seqstart": found.start,
+                "seqincrement": found.increment,
+                "seqmax": found.maximum,
+                "seqmin": found.minimum,
+                "seqcache": found.asked_cache,
+                "seqcycle": found.is_cyclic,
+            }

@@ -1,0 +1,154 @@
+"""Functions and procedures in the catalogue: pg_proc, pg_language, and the pg_get_function…() functions.
+
+Not here: the oids of built-in functions (`functions_table`), and the texts of definitions (`bind.definitions.showing.routine_text`).
+"""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from dsdb.sql.bind.definitions.showing import routine_text
+from dsdb.sql.bind.definitions.showing.display import Display
+from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
+from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.ddl.objects.members import Routine
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.functions import FunctionKind, Volatility
+from dsdb.sql.pg_catalog.postgres.access_lists import object_list
+from dsdb.sql.pg_catalog.postgres.functions_table import FUNCTION_ENTRIES, KINDS, FunctionEntry
+from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
+from dsdb.sql.pg_catalog.postgres.routine_names import BUILT_IN, built_in_arguments, routine_of
+from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown
+from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.type_ids import TYPE_ENTRIES, type_text
+
+_INTERNAL = 12
+"""Oid of the language of built-in functions."""
+_SET_ROWS = 1_000.0
+"""The default of ROWS."""
+_ITEM_OIDS = {each.array: each.oid for each in TYPE_ENTRIES if each.array}
+_VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.VOLATILE: "v"}
+_ITEM_TYPES = {TypeName.ANYARRAY: TypeName.ANYELEMENT, TypeName.ANYCOMPATIBLEARRAY: TypeName.ANYCOMPATIBLE}
+
+
+def function_rows(shown: Shown) -> Rows:
+    """Yield pg_proc."""
+    yield from map(_built_in_row, FUNCTION_ENTRIES)
+    for routine in shown.catalog.members(shown.database_id):
+        if isinstance(routine, RoutineDescriptor):
+            yield _routine_row(shown, routine) | _argument_fields(shown, routine)
+
+
+def _built_in_row(entry: FunctionEntry) -> Fields:
+    return {
+        "oid": entry.oid,
+        "proname": entry.name,
+        "pronamespace": SCHEMA_OIDS[INFORMATION_SCHEMA if entry.name.startswith("_pg_") else PG_CATALOG],
+        "proowner": ROOT_OID,
+        "prolang": _INTERNAL,
+        "procost": 1.0,
+        "provariadic": _ITEM_OIDS.get(entry.arguments[-1], entry.arguments[-1]) if entry.overload.variadic else 0,
+        "prokind": KINDS[entry.overload.kind],
+        "proisstrict": entry.overload.strict,
+        "proretset": entry.overload.kind is FunctionKind.SET,
+        "prorows": _SET_ROWS if entry.overload.kind is FunctionKind.SET else 0.0,
+        "provolatile": _VOLATILITIES[entry.overload.volatility],
+        "proparallel": "s",
+        "pronargs": len(entry.arguments),
+        "prorettype": entry.result,
+        "proargtypes": entry.arguments,
+        "proallargtypes": entry.arguments if entry.overload.variadic else None,
+        "proargmodes": (*["i"] * (len(entry.arguments) - 1), "v") if entry.overload.variadic else None,
+        "prosrc": entry.name,
+    }
+
+
+def _routine_row(shown: Shown, routine: RoutineDescriptor) -> Fields:
+    return {
+        "oid": object_oid(routine.routine_id),
+        "proname": routine.name,
+        "pronamespace": schema_oid(routine.schema_id),
+        "proowner": role_oid(routine.owner_id),
+        "prolang": LANGUAGE_OIDS.get(routine.language, _INTERNAL),
+        "procost": routine.cost,
+        "prorows": routine.rows,
+        "prokind": routine.noun[0],
+        "prosecdef": routine.is_security_definer,
+        "proleakproof": routine.is_leakproof,
+        "proisstrict": routine.is_strict,
+        "proretset": routine.returns_set,
+        "provolatile": routine.volatility,
+        "proparallel": routine.parallel,
+        "prorettype": type_oid(routine.result),
+        "prosrc": routine.source,
+        "prosqlbody": routine_text.standard_body_text(routine, shown.display()),
+        "proconfig": tuple([f"{name}={value}" for name, value in routine_text.shown_settings(routine)]) or None,
+        "proacl": object_list(shown, "f", Routine(shown.place, routine)),
+    }
+
+
+def _argument_fields(shown: Shown, routine: RoutineDescriptor) -> Fields:
+    arguments, inputs = routine.arguments, routine.inputs
+    has_modes = any(each.mode is not ArgumentMode.IN for each in arguments)
+    items = [_item_type(each.type) for each in inputs if each.mode is ArgumentMode.VARIADIC]
+    defaults = [text for each in inputs if (text := routine_text.default_text(each, shown.display())) is not None]
+    return {
+        "provariadic": type_oid(items[0]) if items else 0,
+        "pronargs": len(inputs),
+        "pronargdefaults": len(defaults),
+        "proargtypes": tuple([type_oid(each.type) for each in inputs]),
+        "proallargtypes": tuple([type_oid(each.type) for each in arguments]) if has_modes else None,
+        "proargmodes": tuple([each.mode.value for each in arguments]) if has_modes else None,
+        "proargnames": tuple([each.name for each in arguments]) if any(each.name for each in arguments) else None,
+        "proargdefaults": ", ".join(defaults) or None,
+    }
+
+
+def _item_type(array: SqlType) -> SqlType:
+    return array.element or SqlType(_ITEM_TYPES[array.name])
+
+
+def language_rows(shown: Shown) -> Rows:
+    """Yield pg_language.  Other languages than SQL are there with their extensions."""
+    yield {"oid": _INTERNAL, "lanname": "internal", "lanowner": ROOT_OID}
+    for name in ("sql", *[each.name for each in shown.extensions if each.name in LANGUAGE_OIDS]):
+        kind: Fields = {"lanispl": name != "sql", "lanpltrusted": name in ("sql", "plpgsql")}
+        yield kind | {"oid": LANGUAGE_OIDS[name], "lanname": name, "lanowner": ROOT_OID}
+
+
+def _built_in_result(entry: FunctionEntry) -> str:
+    return "SETOF " * (entry.overload.kind is FunctionKind.SET) + type_text(entry.result, None)
+
+
+def _no_definition(entry: FunctionEntry) -> None:
+    raise FeatureNotSupportedError(f"{entry.name} is a function of dsdb: it has no definition in SQL")
+
+
+def _by_oid(
+    of_routine: Callable[[RoutineDescriptor, Display], object], of_built_in: Callable[[FunctionEntry], object]
+) -> Callable[[Shown, int], object]:
+    def evaluate(shown: Shown, oid: int) -> object:
+        if (routine := routine_of(shown, oid)) is not None:
+            return of_routine(routine, shown.display())
+        return of_built_in(BUILT_IN[oid]) if oid in BUILT_IN else None
+
+    return evaluate
+
+
+def _argument_default(shown: Shown, oid: int, number: int) -> str | None:
+    routine = routine_of(shown, oid)
+    is_there = routine is not None and 0 < number <= len(routine.arguments)
+    return routine_text.default_text(routine.arguments[number - 1], shown.display()) if routine is not None and is_there else None
+
+
+ROUTINE_FUNCTIONS: Mapping[str, Callable[..., object]] = {
+    "pg_function_is_visible": _by_oid(lambda routine, display: routine in display.names.routines((routine.name,)), lambda _: True),
+    "pg_get_function_arg_default": _argument_default,
+    "pg_get_function_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=True), built_in_arguments),
+    "pg_get_function_identity_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=False), built_in_arguments),
+    "pg_get_function_result": _by_oid(routine_text.result_text, _built_in_result),
+    "pg_get_function_sqlbody": _by_oid(routine_text.standard_body_text, lambda _: None),
+    "pg_get_functiondef": _by_oid(routine_text.create_routine_text, _no_definition),
+}
+"""By name."""

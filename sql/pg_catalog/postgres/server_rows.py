@@ -1,0 +1,172 @@
+"""Rows of the tables about what the server has: schemas, databases, functions, settings and the like."""
+
+import datetime
+import functools
+import zoneinfo
+
+from dsdb.sql.catalog.code.collations import CollationDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid, schema_oid
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.pg_catalog.postgres.access_lists import shown_list
+from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
+from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown, Wanted
+from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.types.collation import (
+    DEFAULT_NAME,
+    DEFAULT_OID,
+    Collation,
+    built_in_collations,
+    built_in_oid,
+    icu_version,
+    is_of_icu,
+    order_of,
+)
+from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
+
+_DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants
+_USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
+_DEFAULT_COLLATION: Fields = {"collprovider": "d", "collisdeterministic": True, "collencoding": -1}
+_CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
+_UTF8 = 6
+_ZONE_VALUES = 20
+"""Reading a time zone takes as long as so many values."""
+TABLESPACE = "pg_default"
+_TABLESPACE_ID = 1_663
+_ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
+
+
+def namespace_rows(shown: Shown) -> Rows:
+    """Yield pg_namespace."""
+    owned = {object_oid(schema.schema_id): (schema.owner_id, schema.grants) for schema in shown.catalog.schemas(shown.database.database_id)}
+    owned[PUBLIC_OID] = (shown.public_owner_id, shown.database.public_grants)
+    for oid, name in shown.schemas():
+        owner_id, grants = owned.get(oid, (ROOT_ID, _USAGE))
+        yield {"oid": oid, "nspname": name, "nspowner": role_oid(owner_id), "nspacl": shown_list(shown, "n", owner_id, grants)}
+
+
+def initial_privilege_rows(shown: Shown) -> Rows:
+    """Yield pg_init_privs: the rights on the schemas of a new database.  pg_dump writes only those that differ."""
+    public = {PUBLIC_OID: DATABASE_OWNER.role_id} if shown.database.has_public else {}
+    for oid, owner_id in (dict.fromkeys(SCHEMA_OIDS.values(), ROOT_ID) | public).items():
+        place: Fields = {"objoid": oid, "classoid": CATALOG_TABLES["pg_namespace"].table_id}
+        yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": shown_list(shown, "n", owner_id, _USAGE)}
+
+
+def database_rows(shown: Shown) -> Rows:
+    """Yield pg_database.  Only its own sessions see the implicit database."""
+    stored = shown.catalog.databases()
+    for database in stored if shown.database in stored else (*stored, shown.database):
+        yield {
+            "oid": object_oid(database.database_id),
+            "datname": database.name,
+            "datdba": role_oid(database.owner_id),
+            "datacl": None
+            if database.grants == _DATABASE_GRANTS
+            else shown_list(shown, "d", database.owner_id, database.grants, is_always=True),
+            "encoding": _UTF8,
+            "datlocprovider": "c" if database.icu_locale is None else "i",
+            "datistemplate": database.is_template,
+            "datallowconn": database.allows_connections,
+            "datconnlimit": database.connections_max,
+            "dattablespace": _TABLESPACE_ID,
+            "datcollate": database.lc_collate,
+            "datctype": database.lc_ctype,
+            "daticulocale": database.icu_locale,
+            "datcollversion": None if database.locale is None or database.locale.of_keys is None else icu_version(),
+        }
+
+
+_KINDS = {"table": "r", "sequence": "S", "schema": "n", "routine": "f", "type": "T"}
+_OF_EVERYONE = {"routine": Right.EXECUTE, "type": Right.USAGE}
+
+
+def default_acl_rows(shown: Shown) -> Rows:
+    """Yield pg_default_acl: rights on objects that will be created."""
+    places: dict[tuple[int, str, int | None], list[Grant]] = {}
+    for found in shown.database.default_grants:
+        if not found.schema_id or shown.catalog.schema_by_id(found.schema_id) is not None:
+            places.setdefault((found.creator_id, found.kind, found.schema_id), []).append(found.grant)
+    for number, ((creator_id, kind, schema_id), grants) in enumerate(places.items(), start=1):
+        place = 0 if schema_id is None else object_oid(schema_id) if schema_id else PUBLIC_OID
+        letter = _KINDS.get(kind, "r")
+        if schema_id is None and kind in _OF_EVERYONE and all(grant.role_id != PUBLIC_ID for grant in grants):
+            grants.insert(0, Grant(PUBLIC_ID, _OF_EVERYONE[kind]))
+        rights = shown_list(shown, "s" if letter == "S" else letter, creator_id, [each for each in grants if each.rights], is_always=True)
+        yield {
+            "oid": number,
+            "defaclrole": role_oid(creator_id),
+            "defaclnamespace": place,
+            "defaclobjtype": letter,
+            # Rights in one schema add to the others, so they do not contain those of the owner.
+            "defaclacl": rights if schema_id is None or rights is None else rights[1:],
+        }
+
+
+def tablespace_rows(_: Shown) -> Rows:
+    """Yield pg_tablespace."""
+    yield {"oid": _TABLESPACE_ID, "spcname": TABLESPACE, "spcowner": ROOT_OID}
+
+
+def access_method_rows(_: Shown) -> Rows:
+    """Yield pg_am."""
+    for name, oid, kind in _ACCESS_METHODS:
+        yield {"oid": oid, "amname": name, "amtype": kind}
+
+
+def collation_rows(shown: Shown) -> Rows:
+    """Yield pg_collation."""
+    yield from _built_in_collations()
+    for each in shown.catalog.members(shown.database.database_id):
+        if isinstance(each, CollationDescriptor):
+            place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
+            named: Fields = {"oid": object_oid(each.collation_id), "collname": each.name}
+            yield place | named | _collation(each.collation, each.libc_locale)
+
+
+@functools.cache
+def _built_in_collations() -> list[Fields]:
+    place: Fields = {"collnamespace": _CATALOG_ID, "collowner": ROOT_OID}
+    rows: list[Fields] = [{**place, "oid": DEFAULT_OID, "collname": DEFAULT_NAME, **_DEFAULT_COLLATION}]
+    for each in built_in_collations():
+        fields = _collation(each, None if is_of_icu(each.name) else each.name)
+        rows.append({**place, "oid": built_in_oid(each.name), "collname": each.name, **fields})
+    return rows
+
+
+def _collation(collation: Collation, libc_locale: str | None) -> Fields:
+    return {
+        "collprovider": "i" if libc_locale is None else "c",
+        "collisdeterministic": collation.is_deterministic,
+        "collencoding": -1,
+        "collcollate": libc_locale,
+        "collctype": libc_locale,
+        "colliculocale": collation.locale if libc_locale is None else None,
+        "collversion": None if order_of(collation) is None else icu_version(),
+    }
+
+
+async def time_zone_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+    """Return pg_timezone_names, with the offsets of this moment.  Each zone is read from its file."""
+    now = datetime.datetime.fromtimestamp(shown.execution.services.now() / SECOND_MICROSECONDS, datetime.UTC)
+    rows: list[Fields] = []
+    for part in slices([name for name in _zone_names() if name in wanted.get("name", (name,))], _ZONE_VALUES):
+        for name in part:
+            local = now.astimezone(zoneinfo.ZoneInfo(name))
+            offset = (local.utcoffset() or datetime.timedelta()) // datetime.timedelta(microseconds=1)
+            rows.append({"name": name, "abbrev": local.tzname(), "utc_offset": (0, 0, offset), "is_dst": bool(local.dst())})
+        await pause(part)
+    return rows
+
+
+@functools.cache
+def _zone_names() -> list[str]:
+    return sorted(zoneinfo.available_timezones())
+
+
+def no_rows(_: Shown) -> Rows:
+    """Yield nothing: dsdb has no objects of this kind."""
+    return iter(())

@@ -1,0 +1,58 @@
+"""Rows of pg_settings and pg_db_role_setting."""
+
+from collections.abc import Iterable
+
+from dsdb.sql.catalog.object_ids import object_oid, role_oid
+from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
+from dsdb.sql.pg_catalog.postgres.shown import Shown
+from dsdb.sql.session.state.session_state import IDENTITY_SETTINGS
+from dsdb.sql.session.state.setting_kinds import CONSTANTS, SETTINGS, SPELLINGS
+from dsdb.sql.session.state.setting_values import SUPERUSER_SETTINGS, Settings
+
+
+def setting_rows(shown: Shown) -> Rows:
+    """Yield pg_settings.  As in PostgreSQL, it lacks the session's role and the users' own settings."""
+    session = shown.execution.session
+    for name, kind in sorted(SETTINGS.items()):
+        if name in IDENTITY_SETTINGS:
+            continue
+        least, most = kind.bounds if kind.type in ("integer", "real") else (None, None)
+        value = session.setting(name, has_unit=False)
+        first = value if name in CONSTANTS else session.defaults[name]
+        if name in CONSTANTS and least is not None:
+            least = most = value
+        yield {
+            "name": SPELLINGS.get(name, name),
+            "setting": value,
+            "unit": kind.unit,
+            "short_desc": kind.description,
+            "context": "internal" if kind.is_fixed else "superuser" if name in SUPERUSER_SETTINGS else "user",
+            "vartype": kind.type,
+            "source": session.sources.get(name, "default") if session.settings.get(name, first) == first else "session",
+            "min_val": least,
+            "max_val": most,
+            "enumvals": kind.words or None,
+            "boot_val": kind.default,
+            "reset_val": Settings(session.defaults).default_level if name == "default_transaction_isolation" else first,
+            "sourcefile": None,
+            "sourceline": None,
+            "pending_restart": False,
+        }
+
+
+def stored_setting_rows(shown: Shown) -> Rows:
+    """Yield pg_db_role_setting.  The oid 0 stands for all databases, or all roles."""
+    databases, roles = shown.catalog.databases(), shown.catalog.roles()
+    found = [(object_oid(database.database_id), 0, database.settings) for database in databases]
+    for role in roles:
+        found.append((0, role_oid(role.role_id), role.settings))
+        found += [(object_oid(each.database_id), role_oid(role.role_id), role.settings_in(each.database_id)) for each in databases]
+    for database, role_number, settings in found:
+        if settings:
+            row: Fields = {"setdatabase": database, "setrole": role_number, "setconfig": setting_texts(settings)}
+            yield row
+
+
+def setting_texts(settings: Iterable[tuple[str, str]]) -> tuple[str, ...] | None:
+    """Return stored settings as `name=value`; None if there are none."""
+    return tuple([f"{SPELLINGS.get(name, name)}={value}" for name, value in settings]) or None

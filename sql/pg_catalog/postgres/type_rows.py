@@ -1,0 +1,178 @@
+"""Rows of the tables about types: pg_type, pg_enum, pg_range, pg_cast and pg_opclass."""
+
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_oid
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, ordering_class
+from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS, INFORMATION_SCHEMA
+from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES, ROW_TYPES
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.ddl.objects.composites import Composite
+from dsdb.sql.ddl.objects.domains import Domain
+from dsdb.sql.ddl.objects.range_types import RangeType
+from dsdb.sql.ddl.objects.user_types import Enum
+from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
+from dsdb.sql.pg_catalog.postgres.access_lists import object_list
+from dsdb.sql.pg_catalog.postgres.composite_rows import composites
+from dsdb.sql.pg_catalog.postgres.domain_rows import base_fields, domain_fields, domains
+from dsdb.sql.pg_catalog.postgres.operator_families import FAMILY_OIDS, family_name
+from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
+from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown
+from dsdb.sql.text.names import array_name
+from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES, family_of
+from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
+from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, EXTENSION_OF_TYPE, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
+
+_CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
+_CASTS_FROM = 13_100
+_ELEMENTS = {"int2vector": TypeName.SMALLINT, "oidvector": TypeName.OID, "name": TypeName.INTERNAL_CHAR}
+"""Types that take subscripts although they are no array types, with the types of their items."""
+_ENUM: Fields = {"typtype": "e", "typcategory": "E", **dict(zip(("typinput", "typoutput", "typreceive", "typsend"), ENUM_FUNCTIONS))}
+"""What pg_type says of each enum type, where it differs from anyenum."""
+_CONTEXTS = {CastContext.IMPLICIT: "i", CastContext.ASSIGNMENT: "a", CastContext.EXPLICIT: "e"}
+
+
+def type_rows(shown: Shown) -> Rows:
+    """Yield pg_type."""
+    yield from _row_types(shown)
+    if not shown.has_others:
+        return
+    for labels in shown.database.types:
+        type_ = SqlType(TypeName.ENUM, labels=labels)
+        oid, array = type_oid(type_), type_oid(array_of(type_))
+        owner_id = shown.database.owner_of_type(labels.type_id)
+        owner_id = shown.database.owner_id if owner_id is None else owner_id
+        place: Fields = {"typnamespace": schema_oid(labels.schema_id), "typowner": role_oid(owner_id)}
+        rights: Fields = {"typacl": object_list(shown, "T", Enum(shown.place, labels)), "typarray": array}
+        yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | rights | {"oid": oid, "typname": labels.name}
+        own: Fields = {"oid": array, "typname": array_name(labels.name), "typelem": oid}
+        yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
+    yield from _domain_types(shown)
+    yield from _range_types(shown)
+    yield from _own_types()
+    for entry in TYPE_ENTRIES:
+        place = {"typnamespace": shown.extension_schema_oid(EXTENSION_OF_TYPE.get(entry.oid))}
+        yield _type(entry) | place | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
+        if entry.array:
+            yield _type(array_entry(entry)) | place | {"typelem": entry.oid}
+
+
+def _row_types(shown: Shown) -> Rows:
+    """Yield the composite types and the row types of tables and views, with their arrays."""
+    holders: list[TableDescriptor | CompositeDescriptor] = [table for table in shown.tables() if not is_virtual(table)]
+    row: Fields = _type(entry_of(RECORD)) | {"typtype": "c", "typcategory": "C"}
+    rows: Fields = _type(entry_of(array_of(RECORD))) | {"typtype": "b", "typcategory": "A"}
+    for held in (*holders, *composites(shown)):
+        type_ = row_type_of(held) if isinstance(held, TableDescriptor) else held.defined_type
+        oid, array = type_oid(type_), type_oid(array_of(type_))
+        place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
+        rights: Fields = {} if isinstance(held, TableDescriptor) else {"typacl": object_list(shown, "T", Composite(shown.place, held))}
+        yield row | place | rights | {"oid": oid, "typname": held.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
+        yield rows | place | {"oid": array, "typname": array_name(held.name), "typelem": oid}
+
+
+def _own_types() -> Rows:
+    """Yield the types of the catalogue itself.  They have no arrays."""
+    for domain in INFORMATION_DOMAINS.values():
+        own: Fields = {"oid": domain.oid, "typname": domain.name, "typnamespace": SCHEMA_OIDS[INFORMATION_SCHEMA], "typarray": 0}
+        yield _type(entry_of(domain.base)) | base_fields(domain.base) | own
+    row: Fields = _type(entry_of(RECORD)) | {"typtype": "c", "typcategory": "C", "typarray": 0}
+    for oid, table in ROW_TYPES.items():
+        yield row | {"oid": oid, "typname": table.name, "typnamespace": SCHEMA_OIDS[OWN_TYPE_NAMES[oid][0]], "typrelid": table.table_id}
+
+
+def _domain_types(shown: Shown) -> Rows:
+    """Yield the domains, with their arrays."""
+    for domain in domains(shown):
+        type_, base = domain.defined_type, domain.defined_type.base
+        oid, array = type_oid(type_), type_oid(array_of(type_))
+        place: Fields = {"typnamespace": schema_oid(domain.schema_id), "typowner": role_oid(domain.owner_id)}
+        category = "A" if base.is_array else "E" if base.labels is not None else "C" if base.is_row else entry_of(base).category
+        category = category if base.subtype is None else "R"
+        own: Fields = {"oid": oid, "typname": domain.name, "typarray": array, "typcategory": category}
+        own["typacl"] = object_list(shown, "T", Domain(shown.place, domain))
+        yield _type(entry_of(base)) | place | own | domain_fields(shown, domain)
+        own = {"oid": array, "typname": array_name(domain.name), "typelem": oid, "typtype": "b", "typcategory": "A"}
+        yield _type(array_entry(entry_of(base))) | place | own
+
+
+def _user_ranges(shown: Shown) -> list[RangeTypeDescriptor]:
+    return [each for each in shown.catalog.members(shown.database.database_id) if isinstance(each, RangeTypeDescriptor)]
+
+
+def _range_types(shown: Shown) -> Rows:
+    """Yield users' ranges and multiranges, with their arrays."""
+    for held in _user_ranges(shown):
+        oid, array = type_oid(held.defined_type), type_oid(array_of(held.defined_type))
+        like = entry_of(RANGE_FAMILIES[-1].multiple if held.is_multirange else RANGE_FAMILIES[-1].single)
+        place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
+        own: Fields = {"oid": oid, "typname": held.name, "typarray": array, "typacl": object_list(shown, "T", RangeType(shown.place, held))}
+        yield _type(like) | place | own
+        yield _type(array_entry(like)) | place | {"oid": array, "typname": array_name(held.name), "typelem": oid}
+
+
+def _type(entry: TypeEntry) -> Fields:
+    return {
+        "oid": entry.oid,
+        "typname": entry.name,
+        "typnamespace": _CATALOG_ID,
+        "typowner": ROOT_OID,
+        "typlen": entry.size,
+        "typbyval": entry.size in (1, 2, 4, 8),
+        "typtype": "p" if entry.category in "PX" else "b" if entry.category != "R" else "m" if entry.reader == MULTIRANGE_READER else "r",
+        "typcategory": entry.category,
+        "typispreferred": entry.is_preferred,
+        "typisdefined": True,
+        "typdelim": ",",
+        "typarray": entry.array,
+        "typinput": entry.reader,
+        "typoutput": entry.writer,
+        "typreceive": entry.receiver,
+        "typsend": entry.sender,
+        "typalign": entry.alignment,
+        "typstorage": entry.storage,
+        "typtypmod": -1,
+        "typcollation": entry.collation,
+    }
+
+
+def enum_rows(shown: Shown) -> Rows:
+    """Yield pg_enum: the labels of enum types."""
+    for labels in shown.database.types:
+        for place, label in enumerate(labels.labels, start=1):
+            oids = {"oid": label_oid(labels.type_id, place), "enumtypid": object_oid(labels.type_id)}
+            yield {**oids, "enumsortorder": float(place), "enumlabel": label}
+
+
+def range_rows(shown: Shown) -> Rows:
+    """Yield pg_range.  No range has functions of its own."""
+    for family in (*RANGE_FAMILIES, *[family_of(each.defined_type) for each in _user_ranges(shown) if not each.is_multirange]):
+        ordering = ordering_class(family.subtype)
+        yield {
+            "rngtypid": type_oid(family.single),
+            "rngsubtype": type_oid(family.subtype),
+            "rngmultitypid": type_oid(family.multiple),
+            "rngcollation": entry_of(family.subtype).collation,
+            "rngsubopc": 0 if ordering is None else ordering.oid,
+        }
+
+
+def cast_rows(_: Shown) -> Rows:
+    """Yield pg_cast.  As in PostgreSQL, it leaves out the casts from and to text, which all types have."""
+    types = [SqlType(name) for name, each in sorted(DEFINITIONS.items()) if each.entry.category not in "APX"]
+    pairs = [(source, target) for source in types for target in types if source != target and source.is_text == target.is_text]
+    casts = [(source, target, context) for source, target in pairs if (context := cast_context(source, target)) is not None]
+    for oid, (source, target, context) in enumerate(casts, start=_CASTS_FROM):
+        how: Fields = {"castcontext": _CONTEXTS[context], "castmethod": "b" if cast_function(source, target) is None else "f"}
+        yield how | {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target)}
+
+
+def operator_class_rows(_: Shown) -> Rows:
+    """Yield pg_opclass."""
+    for found in OPERATOR_CLASSES.values():
+        place: Fields = {"opcmethod": ACCESS_METHODS[found.method].oid, "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
+        place["opcfamily"] = FAMILY_OIDS[found.method, family_name(found)]
+        yield place | {"oid": found.oid, "opcname": found.name, "opcintype": found.type_oid, "opcdefault": found.is_default}

@@ -1,0 +1,132 @@
+"""The virtual tables as one statement reads them, in either executor.
+
+    rows that follow from the catalogue and the session      are kept between statements (`kept_rows`)
+    rows that other nodes have                               are fetched once for the statement
+
+Invariants:
+- A statement that reads a table several times sees the same rows.  Only a lookup of constants in a fetched table has rows of its own.
+"""
+
+from collections.abc import Collection, Sequence
+from functools import cached_property, partial
+from typing import TypeVar
+
+import trio
+
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.virtual.system_tables import virtual_schema
+from dsdb.sql.pg_catalog.information_rows import information_rows
+from dsdb.sql.pg_catalog.kept_rows import IndexedRows, KeptTable, Steps
+from dsdb.sql.pg_catalog.postgres.shown import Shown
+from dsdb.sql.pg_catalog.postgres.tables import catalog_rows, fetched_rows, is_fetched, with_live_columns
+from dsdb.sql.pg_catalog.routine_information import ROUTINE_TABLES, routine_rows
+from dsdb.sql.pg_catalog.system_rows import system_rows
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.table.table_rows import Row
+from dsdb.storage.datum import Datum
+
+T = TypeVar("T")
+Pair = tuple[int, Datum]
+"""The position of a column, and a value."""
+
+
+class VirtualTable:
+    """One table."""
+
+    def __init__(self, execution: Execution, table: TableDescriptor) -> None:
+        self._execution, self._table, self._schema = execution, table, virtual_schema(table)
+        self._kept = kept_table(execution, table)
+        self._all: IndexedRows | None = None
+        self._found: dict[Pair, Sequence[Row]] = {}
+        """Cache of lookups."""
+        self.rows_seen = 0
+        """Counts the rows that the statement has read, but not again for each repeated scan or lookup."""
+
+    async def all(self, wanted: Collection[int]) -> Sequence[Row]:
+        """Return all rows.  wanted: the positions of the columns that the caller uses.  Raises PortError."""
+        return self._completed((await self._indexed()).rows, wanted)
+
+    async def find(self, pairs: Sequence[Pair], wanted: Collection[int], *, is_repeated: bool) -> Sequence[Row]:
+        """Return the rows that have one of some distinct values.  is_repeated: other lookups will follow.  Raises PortError."""
+        positions = () if len(pairs) < 2 else {position for position, _ in pairs}
+        fetched, rows = None, list[Row]()
+        if self._kept is None and self._all is None and self._schema == PG_CATALOG and not is_repeated and pairs and len(positions) < 2:
+            values = {self._table.columns[pairs[0][0]].name: {value for _, value in pairs}}
+            fetched = IndexedRows(await fetched_rows(self._shown, self._table, values))
+        for pair in pairs:
+            found = self._found.get(pair)
+            if found is None:
+                found = await _paced(self._kept.find(*pair)) if self._kept else (fetched or await self._indexed()).find(*pair)
+                self._found[pair] = found
+                self.rows_seen += len(found) or 1
+            rows += found
+        return self._completed(rows if len(positions) < 2 else list({id(row): row for row in rows}.values()), wanted)
+
+    async def _indexed(self) -> IndexedRows:
+        if self._all is None:
+            if self._kept is not None:
+                self._all = await _paced(self._kept.all())
+            elif self._schema == PG_CATALOG:
+                self._all = IndexedRows(await fetched_rows(self._shown, self._table, {}))
+            else:
+                self._all = IndexedRows(await system_rows(self._execution, self._table))
+            self.rows_seen += len(self._all.rows)
+        return self._all
+
+    def _completed(self, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
+        return with_live_columns(self._shown, self._table, rows, wanted) if self._schema == PG_CATALOG else rows
+
+    @cached_property
+    def _shown(self) -> Shown:
+        return Shown(self._execution)
+
+
+class VirtualTables:
+    """All tables."""
+
+    def __init__(self, execution: Execution) -> None:
+        self._execution = execution
+        self._tables: dict[int, VirtualTable] = {}
+
+    def of(self, table: TableDescriptor) -> VirtualTable:
+        """Return one of them."""
+        if table.table_id not in self._tables:
+            self._tables[table.table_id] = VirtualTable(self._execution, table)
+        return self._tables[table.table_id]
+
+    async def rows(self, table: TableDescriptor, positions: Sequence[int]) -> Sequence[Row]:
+        """Return some columns of all rows of a table.  Raises PortError."""
+        return [tuple([row[position] for position in positions]) for row in await self.of(table).all(positions)]
+
+
+def kept_table(execution: Execution, table: TableDescriptor) -> KeptTable | None:
+    """Return a table whose rows need no other node; None for the others."""
+    schema = virtual_schema(table)
+    if schema == INFORMATION_SCHEMA:
+        return KeptTable(execution, table, partial(routine_rows if table.name in ROUTINE_TABLES else information_rows, name=table.name))
+    return KeptTable(execution, table, catalog_rows(table)) if schema == PG_CATALOG and not is_fetched(table) else None
+
+
+def rows_with(shown: Shown, table: TableDescriptor, column: str, value: Datum) -> list[dict[str, Datum]]:
+    """Return the rows of a kept table that have a value in a column, by column name, for a function, which cannot wait."""
+    kept, names = kept_table(shown.execution, table), [each.name for each in table.columns]
+    assert kept is not None, table.name
+    steps = kept.find(names.index(column), value)
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            return [dict(zip(names, row)) for row in end.value]
+
+
+async def _paced(steps: Steps[T]) -> T:
+    """Do some work, and let other tasks run between its steps."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            found: T = end.value
+            return found
+        await trio.lowlevel.checkpoint()

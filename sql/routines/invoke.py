@@ -1,0 +1,92 @@
+"""Calls a routine: compiles its body once, and runs it with the routine's user and settings.
+
+Invariants:
+- At most DEPTH_MAX calls of a statement are in progress, and Python's stack holds at most TASK_DEPTH of them.
+- The caller gets its user and the settings of the SET clauses back, however the call ends.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+import trio
+
+from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.errors import StatementTooComplexError
+from dsdb.sql.execute.calls.frame import Frame, TriggerEvent
+from dsdb.sql.execute.calls.own_settings import own_settings
+from dsdb.sql.routines.languages import Body, language_named
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.client_inputs import NO_INPUTS
+from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.state.pace import PAUSE_COST
+from dsdb.storage.datum import Datum
+
+DEPTH_MAX = 500
+"""Calls within calls."""
+TASK_DEPTH = 6
+"""Each so many levels run in a task of their own, which begins with an empty stack."""
+BODY_BYTES_PER_CHAR = 200
+"""Estimated memory of a compiled body."""
+CALL_WORK = 10
+"""The work of a call, as `Pace` counts it."""
+
+
+async def call_routine(execution: Execution, call: RoutineCall, arguments: Sequence[Datum], trigger: TriggerEvent | None = None) -> Any:
+    """Return what `Body.run` does.  The caller has checked the right to execute.  Raises SqlErrors, and the errors of statements."""
+    routine, root = call.routine, execution.outermost or execution
+    if routine.is_strict and None in arguments:
+        return [] if routine.returns_set else None
+    nesting = root.nesting
+    if nesting is None:
+        nesting = root.nesting = Nesting()
+    if nesting.depth >= DEPTH_MAX:
+        raise StatementTooComplexError("stack depth limit exceeded", hint=f"At most {DEPTH_MAX} calls of functions can be nested.")
+    root.pace.work += CALL_WORK
+    if root.pace.work >= PAUSE_COST:
+        await root.pace.pause()
+    body, frame = (
+        _compiled(execution, call, trigger),
+        Frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs),
+    )
+    has_settings = routine.is_security_definer or bool(routine.settings)
+    is_atomic, is_trigger = has_settings or not routine.is_procedure, trigger is not None
+    nesting.depth += 1
+    nesting.atomic += is_atomic
+    nesting.trigger_depth += is_trigger
+    try:
+        if not has_settings and nesting.depth % TASK_DEPTH:
+            return await body.run(frame, arguments)
+        with own_settings(execution, routine, nesting):
+            return await (body.run(frame, arguments) if nesting.depth % TASK_DEPTH else _in_new_task(body, frame, arguments))
+    finally:
+        if routine.is_procedure:
+            nesting.last_procedure = routine
+        nesting.depth -= 1
+        nesting.atomic -= is_atomic
+        nesting.trigger_depth -= is_trigger
+
+
+def _compiled(execution: Execution, call: RoutineCall, trigger: TriggerEvent | None) -> Body:
+    bodies, routine = execution.services.bodies, call.routine
+    key = (routine.routine_id or routine.body, call.types, call.result, None if trigger is None else trigger.table.table_id)
+    known: tuple[RoutineCall, Body] | None = bodies.get(key)
+    if known is None or (known[0].routine is not routine and known[0].routine != routine):
+        known = (call, language_named(routine.language).compile(call))
+        bodies.keep(key, known, BODY_BYTES_PER_CHAR * len(routine.body))
+    return known[1]
+
+
+async def _in_new_task(body: Body, frame: Frame, arguments: Sequence[Datum]) -> Any:
+    results: list[Any] = []
+
+    async def run() -> None:
+        results.append(await body.run(frame, arguments))
+
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run)
+    except BaseExceptionGroup as group:
+        failure = next((each for each in group.exceptions if not isinstance(each, trio.Cancelled)), group.exceptions[0])
+    else:
+        return results[0]
+    raise failure

@@ -1,0 +1,123 @@
+"""Compiles the statements that run SQL: plain ones with INTO, PERFORM, EXECUTE, CALL, COMMIT and ROLLBACK."""
+
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.errors import SqlError, SqlSyntaxError
+from dsdb.sql.errors.conditions import condition_error
+from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Step, has_extra_check
+from dsdb.sql.routines.plpgsql.queries import Query, query_of, row_type_of_result
+from dsdb.sql.routines.plpgsql.scopes import Scope
+from dsdb.sql.routines.plpgsql.variables import Target, check_assignable, nulls_of, reference_target, row_target
+from dsdb.sql.session.state.result import Result
+
+_WRITES = ("INSERT", "UPDATE", "DELETE", "MERGE")
+
+
+def _count_rows(result: Result) -> int:
+    """Return the number of rows that a statement has found or changed."""
+    return len(result.rows or ()) if result.row_count is None else result.row_count
+
+
+def compile_command(statement: syntax.Command, scope: Scope) -> Step:
+    """Compile a statement in SQL, or EXECUTE."""
+    if statement.into is not None:
+        return _with_into(statement, statement.into, scope)
+    query = query_of(statement.query, scope)
+    is_static = isinstance(query, Query)
+
+    async def command(run: Activation) -> None:
+        result = await query.run(run, 1)
+        run.row_count = _count_rows(result)
+        if is_static and result.has_rows:
+            hint = "If you want to discard the results of a SELECT, use PERFORM instead." if result.tag.startswith("SELECT") else None
+            raise SqlSyntaxError("query has no destination for result data", hint=hint)
+        if is_static and result.tag.startswith(_WRITES):
+            run.values[FOUND_SLOT] = run.row_count > 0
+
+    return command
+
+
+def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> Step:
+    query, assign, prints_parameters = query_of(statement.query, scope), row_target(into.targets, scope), scope.unit.prints_parameters
+    is_static = isinstance(query, Query)
+
+    async def command_into(run: Activation) -> None:
+        prepared = await query.prepared(run)
+        # As in PostgreSQL, EXECUTE runs to its end, and other queries look for a second row only to report it.
+        is_checked = into.is_strict or has_extra_check(run.frame.execution.session.settings, "too_many_rows")
+        result = await prepared.run(run, 2 if is_checked or not is_static else 1, stops=is_static)
+        rows = result.rows
+        if rows is None:
+            raise SqlSyntaxError("INTO used with a command that cannot return data")
+        is_write = is_static and result.tag.startswith(_WRITES)
+        run.row_count = count = _count_rows(result)
+        if is_static:
+            run.values[FOUND_SLOT] = count > 0
+        if count != 1 and (into.is_strict or (count and is_static)):
+            error = _wrong_count(count, is_static=is_static)
+            if prints_parameters or (prints_parameters is None and run.setting("print_strict_params") == "on"):
+                error.detail = await prepared.show_values(run)
+            if into.is_strict or is_write:
+                raise error
+            run.report("too_many_rows", error)
+            run.row_count = 1
+        type_ = row_type_of_result(result)
+        await assign(run, type_, rows[0] if rows else nulls_of(type_))
+
+    return command_into
+
+
+def _wrong_count(count: int, *, is_static: bool) -> SqlError:
+    if not count:
+        return condition_error("no_data_found", "query returned no rows")
+    hint = "Make sure the query returns a single row, or use LIMIT 1." if is_static else None
+    return condition_error("too_many_rows", "query returned more than one row", hint=hint)
+
+
+def compile_perform(statement: syntax.Perform, scope: Scope) -> Step:
+    """Compile PERFORM."""
+    query = Query(statement.query, scope)
+
+    async def perform(run: Activation) -> None:
+        run.row_count = _count_rows(await query.run(run, 1))
+        run.values[FOUND_SLOT] = run.row_count > 0
+
+    return perform
+
+
+def compile_call(statement: syntax.Call, scope: Scope) -> Step:
+    """Compile CALL, which assigns the procedure's outputs to the variables that were given for them."""
+    query = Query(statement.query, scope)
+
+    async def call(run: Activation) -> None:
+        result = await query.run(run)
+        if result.rows and run.frame.nesting.last_procedure is not None:
+            targets = _output_targets(statement, run.frame.nesting.last_procedure, scope)
+            for assign, column, value in zip(targets, result.columns, result.rows[0]):
+                await assign(run, column.type, value)
+
+    return call
+
+
+def _output_targets(statement: syntax.Call, procedure: RoutineDescriptor, scope: Scope) -> list[Target]:
+    given = {argument.name or at: argument.value.name for at, argument in enumerate(statement.arguments)}
+    targets = []
+    for at, argument in enumerate(procedure.arguments):
+        if argument.is_output:
+            name = given.get(at) or given.get(argument.name)
+            reference = None if name is None else scope.find(name.parts)
+            if reference is None:
+                shown = f'"{argument.name}"' if argument.name else at + 1
+                raise SqlSyntaxError(f"procedure parameter {shown} is an output parameter but corresponding argument is not writable")
+            check_assignable(reference.variable)
+            targets.append(reference_target(reference))
+    return targets
+
+
+def compile_end_transaction(statement: syntax.EndTransaction) -> Step:
+    """Compile COMMIT or ROLLBACK."""
+
+    async def end_transaction(run: Activation) -> None:
+        await run.frame.end_transaction(commit=statement.is_commit, chain=statement.is_chained)
+
+    return end_transaction

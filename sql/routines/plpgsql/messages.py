@@ -1,0 +1,108 @@
+"""Compiles RAISE, ASSERT and GET DIAGNOSTICS."""
+
+from collections.abc import Callable
+
+from dsdb.sql.errors import NullNotAllowedError, SqlError, SqlSyntaxError
+from dsdb.sql.errors.conditions import RaisedError, codes_of, condition_error, is_sqlstate
+from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.routines.plpgsql.activation import Activation, Step
+from dsdb.sql.routines.plpgsql.queries import Expression
+from dsdb.sql.routines.plpgsql.scopes import Scope
+from dsdb.sql.routines.plpgsql.variables import scalar_target
+from dsdb.sql.session.state.result import Notice
+from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
+
+_DEFAULT_CODES = {"exception": RaisedError.sqlstate, "warning": "01000"}
+_FIELDS = ("column", "constraint", "datatype", "table", "schema")
+_OF_ERRORS: dict[str, Callable[[SqlError], str | None]] = {
+    "returned_sqlstate": lambda error: error.sqlstate,
+    "message_text": lambda error: error.message,
+    "pg_exception_detail": lambda error: error.detail,
+    "pg_exception_hint": lambda error: error.hint,
+    "column_name": lambda error: error.column,
+    "constraint_name": lambda error: error.constraint,
+    "pg_datatype_name": lambda error: error.datatype,
+    "table_name": lambda error: error.table,
+    "schema_name": lambda error: error.schema,
+}
+
+
+def _handled_error(run: Activation, what: str) -> SqlError:
+    if run.error is None:
+        raise condition_error("stacked_diagnostics_accessed_without_active_handler", f"{what} cannot be used outside an exception handler")
+    return run.error
+
+
+async def _raise_again(run: Activation) -> None:
+    run.described = _handled_error(run, "RAISE without parameters")
+    raise run.described
+
+
+def compile_raise(statement: syntax.Raise, scope: Scope) -> Step:
+    """Compile RAISE."""
+    if statement.condition is None and not statement.pieces and not statement.options:
+        return _raise_again
+    values = [Expression(value, scope) for value in statement.values]
+    options = [(option.name, Expression(option.value, scope)) for option in statement.options]
+
+    async def raise_message(run: Activation) -> None:
+        given = {} if statement.condition is None else {"errcode": statement.condition}
+        if statement.pieces:
+            texts = [await value.text_value(run) for value in values]
+            rest = [("<NULL>" if text is None else text) + piece for text, piece in zip(texts, statement.pieces[1:])]
+            given["message"] = "".join([statement.pieces[0], *rest])
+        for name, expression in options:
+            text = await expression.text_value(run)
+            if text is None:
+                raise NullNotAllowedError("RAISE statement option cannot be null")
+            if name in given:
+                raise SqlSyntaxError(f"RAISE option already specified: {name.upper()}")
+            given[name] = text
+        error = _error_of(statement.level, given)
+        if statement.level == "exception":
+            raise error
+        run.frame.notice(Notice(error.message, error.sqlstate, statement.level.upper(), error.detail, error.hint, "\n".join(run.stack())))
+
+    return raise_message
+
+
+def _error_of(level: str, given: dict[str, str]) -> SqlError:
+    condition = given.get("errcode", _DEFAULT_CODES.get(level, "00000"))
+    error = RaisedError(given.get("message", condition), detail=given.get("detail"), hint=given.get("hint"))
+    error.sqlstate = condition if is_sqlstate(condition) else codes_of(condition)[0]
+    if level == "exception" and error.sqlstate == "00000":
+        error.sqlstate = RaisedError.sqlstate
+    error.column, error.constraint, error.datatype, error.table, error.schema = [given.get(name) for name in _FIELDS]
+    return error
+
+
+def compile_assert(statement: syntax.Assert, scope: Scope) -> Step:
+    """Compile ASSERT."""
+    condition = Expression(statement.condition, scope)
+    message = None if statement.message is None else Expression(statement.message, scope)
+
+    async def check(run: Activation) -> None:
+        if run.setting("check_asserts") == "on" and not await condition.value_as(run, BOOL):
+            text = None if message is None else await message.text_value(run)
+            raise condition_error("assert_failure", "assertion failed" if text is None else text)
+
+    return check
+
+
+def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> Step:
+    """Compile GET DIAGNOSTICS."""
+    items = [(scalar_target(name, scope), item) for name, item in statement.items]
+
+    async def diagnostics(run: Activation) -> None:
+        error = _handled_error(run, "GET STACKED DIAGNOSTICS") if statement.is_stacked else None
+        for assign, item in items:
+            if item == "row_count":
+                await assign(run, BIGINT, run.row_count)
+            elif error is None or item == "pg_context":
+                await assign(run, TEXT, "\n".join(run.stack()))
+            elif item == "pg_exception_context":
+                await assign(run, TEXT, "\n".join([error.context or "", *run.stack()[1:]]))
+            else:
+                await assign(run, TEXT, _OF_ERRORS[item](error) or "")
+
+    return diagnostics

@@ -1,0 +1,254 @@
+"""The SQL in a body: statements, expressions, and the texts of EXECUTE.
+
+Each is parsed when it first runs.  The variables that it names become its parameters.
+"""
+
+import re
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing
+from functools import lru_cache, partial
+from typing import Any, NamedTuple, TypeVar
+
+from dsdb.sql.bind.statements.nested import NestedStatement, for_variables, nested_statements
+from dsdb.sql.errors import CardinalityViolationError, NullNotAllowedError, SqlError, SqlSyntaxError, UndefinedParameterError
+from dsdb.sql.errors.conditions import condition_error
+from dsdb.sql.execute.operators.run import ALL
+from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
+from dsdb.sql.routines.plpgsql.activation import Activation, Typed
+from dsdb.sql.routines.plpgsql.scopes import Scope
+from dsdb.sql.routines.plpgsql.variables import Reader, converted, reader_of
+from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.types.sql_type import BOOL, INT, TEXT, SqlType, row_of
+
+T = TypeVar("T")
+_SELECT = "SELECT "
+_QUERY_WORD = re.compile(r"\b(?:select|from)\b", re.IGNORECASE)
+_INT_DIGITS_MAX = 9
+_CONSTANTS: dict[str, Typed] = {"true": (BOOL, True), "false": (BOOL, False)}
+
+
+async def in_time(text: str, work: Callable[[], T]) -> T:
+    """Do work that grows with a text, in a thread if the text is long."""
+    return work() if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(work)
+
+
+def row_type_of_result(result: Result | Cursor) -> SqlType:
+    """Return the type of a result's rows."""
+    return row_of([column.name for column in result.columns], [column.type for column in result.columns])
+
+
+class Source(ABC):
+    """SQL that a statement of the body runs."""
+
+    @abstractmethod
+    async def prepared(self, run: Activation) -> "Prepared":
+        """Return its statement with the present values."""
+
+    async def run(self, run: Activation, wanted: int = ALL, *, stops: bool = False) -> Result:
+        """Do the same as `Frame.run`."""
+        return await (await self.prepared(run)).run(run, wanted, stops=stops)
+
+    async def parts(self, run: Activation, *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
+        """Do the same as `Frame.parts`."""
+        statement, parameters, line, _ = await self.prepared(run)
+        if statement is None:
+            yield Result("")
+            return
+        async with aclosing(run.frame.parts(statement, parameters, is_loop=is_loop)) as parts:
+            yield await _within(run, line, anext(parts))
+            async for part in parts:
+                yield part
+
+    async def cursor(self, run: Activation, is_scrollable: bool | None) -> Cursor:
+        """Do the same as `Frame.cursor`."""
+        statement, parameters, line, _ = await self.prepared(run)
+        if statement is None:
+            raise condition_error("invalid_cursor_definition", "cannot open empty query as cursor")
+        return await _within(run, line, run.frame.cursor(statement, parameters, is_scrollable))
+
+
+class Prepared(NamedTuple):
+    """A statement that is about to run; None for an empty text.  line: for the context; shown: its values, by their names."""
+
+    statement: NestedStatement | None
+    parameters: Sequence[Parameter]
+    line: str | None
+    shown: Iterable[tuple[str, Parameter]]
+
+    async def run(self, run: Activation, wanted: int, *, stops: bool = False) -> Result:
+        """Do the same as `Frame.run`."""
+        if self.statement is None:
+            return Result("")
+        return await _within(run, self.line, run.frame.run(self.statement, self.parameters, wanted, stops=stops))
+
+    async def show_values(self, run: Activation) -> str | None:
+        """Return the detail for #print_strict_params."""
+        texts = []
+        for name, parameter in self.shown:
+            text = None if parameter.value is None else (await run.text_of(parameter.type, parameter.value)).replace("'", "''")
+            texts.append(f"{name} = NULL" if text is None else f"{name} = '{text}'")
+        return f"parameters: {', '.join(texts)}" if texts else None
+
+
+async def _within(run: Activation, line: str | None, work: Awaitable[T]) -> T:
+    """Do some work with a line in the context of its errors."""
+    run.sql = line
+    try:
+        return await work
+    except SqlError as error:
+        error.position = None
+        if line is not None:
+            error.add_context(line)
+        raise
+    finally:
+        run.sql = None
+
+
+class Query(Source):
+    """A statement that is written in the body."""
+
+    def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", is_cursor: bool = False) -> None:
+        """prefix: comes before the text; is_cursor: a client may fetch its rows."""
+        self._is_cursor = is_cursor
+        self._text = prefix + sql.text
+        self._offset = sql.offset - len(prefix)
+        self._line: str | None = f'SQL statement "{sql.text}"'
+        self._scope = scope
+        self._statement: NestedStatement | None = None
+        self._readers: list[Reader] = []
+        self._names: list[str] = []
+        scope.unit.syntax_checks.append(self._check_syntax)
+
+    def _is_variable(self, parts: tuple[str, ...]) -> bool:
+        found = self._scope.find(parts)
+        return found is not None and len(found.fields) <= 1
+
+    def _parse(self, *, is_stored: bool = True) -> NestedStatement:
+        scope = self._scope
+        (statement,) = nested_statements(self._text, is_variable=self._is_variable, conflict=scope.unit.conflict, is_stored=is_stored)
+        statement = statement if self._is_cursor else for_variables(statement)
+        self._readers = [reader_of(scope.reference(syntax.Name(parts, 0))) for parts in statement.variables]
+        self._names = [parts[-1] for parts in statement.variables]
+        self._statement = statement
+        return statement
+
+    def _check_syntax(self) -> None:
+        try:
+            self._parse(is_stored=False)
+        except SqlError as error:
+            # Other errors, such as a missing feature, count only if the statement runs.
+            if isinstance(error, SqlSyntaxError):
+                error.position = error.position and error.position + self._offset
+                raise
+
+    async def prepared(self, run: Activation) -> Prepared:
+        """Return its statement with the present values."""
+        statement = self._statement or await _within(run, self._line, in_time(self._text, self._parse))
+        parameters = [Parameter(*read(run)) for read in self._readers]
+        return Prepared(statement, parameters, self._line, zip(self._names, parameters))
+
+
+class Expression(Query):
+    """An expression.  Like PostgreSQL, it takes everything that may follow SELECT."""
+
+    def __init__(self, sql: syntax.Sql, scope: Scope, *, assignment: str | None = None) -> None:
+        """assignment: the statement, if this is its right side."""
+        line = f'SQL expression "{sql.text}"' if assignment is None else f'PL/pgSQL assignment "{assignment}"'
+        super().__init__(sql, scope, prefix=_SELECT)
+        # As in PostgreSQL, the context has no line for an expression without a query.
+        self._line = line if _QUERY_WORD.search(sql.text) else None
+        self._written = assignment or sql.text
+        self._what = "query" if assignment is None else "assignment source"
+        self.nowait: Callable[[Activation], Typed | None] = _direct(sql, scope) or self._evaluate_nowait
+        """Returns its value, or None if that needs `value`."""
+
+    def _evaluate_nowait(self, run: Activation) -> Typed | None:
+        if self._statement is None:
+            return None
+        return run.frame.evaluate_nowait(self._statement, [Parameter(*read(run)) for read in self._readers])
+
+    async def value(self, run: Activation) -> Typed:
+        """Return its value."""
+        return self.nowait(run) or await self.wait_value(run)
+
+    async def wait_value(self, run: Activation) -> Typed:
+        """Return its value, after `nowait` has not."""
+        if self._statement is None:
+            await self.prepared(run)
+            if (found := self.nowait(run)) is not None:
+                return found
+        result = await self.run(run, 2, stops=True)
+        rows, columns = result.rows or [], result.columns
+        if len(columns) != 1 or len(rows) > 1:
+            error: SqlError = CardinalityViolationError("query returned more than one row")
+            if len(columns) != 1:
+                error = SqlSyntaxError(f"{self._what} returned {len(columns)} columns")
+            error.add_context(f"query: {self._written}")
+            raise error
+        return columns[0].type, rows[0][0] if rows else None
+
+    async def value_as(self, run: Activation, target: SqlType) -> Any:
+        """Return its value, converted as for an assignment."""
+        type_, value = self.nowait(run) or await self.wait_value(run)
+        return value if type_ == target else await converted(run, value, type_, target)
+
+    async def text_value(self, run: Activation) -> str | None:
+        """Return its value as clients see it."""
+        type_, value = await self.value(run)
+        return None if value is None else await run.text_of(type_, value)
+
+
+def _direct(sql: syntax.Sql, scope: Scope) -> Reader | None:
+    """Return the function for an expression that is only a variable, or a plain constant."""
+    if sql.name is not None and (found := scope.find(sql.name.parts)) is not None and len(found.fields) <= 1:
+        return reader_of(found)
+    is_integer = sql.text.isascii() and sql.text.isdecimal() and len(sql.text) <= _INT_DIGITS_MAX
+    constant = (INT, int(sql.text)) if is_integer else _CONSTANTS.get(sql.text.lower())
+    return None if constant is None else lambda _: constant
+
+
+def _is_number(parts: tuple[str, ...]) -> bool:
+    return len(parts) == 1 and parts[0][:1] == "$" and parts[0][1:].isdecimal()
+
+
+def _parse_dynamic(text: str, is_cursor: bool) -> tuple[NestedStatement, ...]:
+    statements = nested_statements(text, is_variable=_is_number)
+    return statements if is_cursor else tuple(map(for_variables, statements))
+
+
+_parse_short = lru_cache(maxsize=256)(_parse_dynamic)
+
+
+class DynamicQuery(Source):
+    """`EXECUTE text USING values`.  The text may have any number of statements, and the last one gives the result."""
+
+    def __init__(self, dynamic: syntax.Dynamic, scope: Scope, *, is_cursor: bool) -> None:
+        self._is_cursor = is_cursor
+        self._text = Expression(dynamic.text, scope)
+        self._values = [Expression(value, scope) for value in dynamic.values]
+
+    async def prepared(self, run: Activation) -> Prepared:
+        """Run all statements but the last, and return that."""
+        text = await self._text.value_as(run, TEXT)
+        if text is None:
+            raise NullNotAllowedError("query string argument of EXECUTE is null")
+        given = {f"${number}": Parameter(*await value.value(run)) for number, value in enumerate(self._values, start=1)}
+        line = f'SQL statement "{text}"'
+        parse = _parse_short if len(text) <= SYNCHRONOUS_CHARS_MAX else _parse_dynamic
+        last = Prepared(None, (), line, ())
+        for statement in await _within(run, line, in_time(text, partial(parse, text, self._is_cursor))):
+            if missing := [name for name, *_ in statement.variables if name not in given]:
+                raise UndefinedParameterError(f"there is no parameter {missing[0]}")
+            await last.run(run, 1)
+            last = Prepared(statement, [given[name] for name, *_ in statement.variables], line, given.items())
+        return last
+
+
+def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope, *, is_cursor: bool = False) -> Source:
+    """Compile a statement in SQL, or EXECUTE."""
+    if isinstance(written, syntax.Sql):
+        return Query(written, scope, is_cursor=is_cursor)
+    return DynamicQuery(written, scope, is_cursor=is_cursor)

@@ -1,0 +1,183 @@
+"""Compiles lists of statements, blocks with their handlers, IF and CASE.
+
+Invariants:
+- A handler runs after the block's writes are undone.  Variables keep their values.
+- No handler catches a cancellation, a conflict, or the failure of a node: the statement or its transaction cannot go on after these.
+"""
+
+from collections.abc import Sequence
+from typing import assert_never
+
+from dsdb.sql.errors import SqlError
+from dsdb.sql.errors.conditions import codes_of, condition_error
+from dsdb.sql.execute.calls.frame import is_catchable
+from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns
+from dsdb.sql.routines.plpgsql.activation import Activation, Jump, Step
+from dsdb.sql.routines.plpgsql.assignments import compile_assignment
+from dsdb.sql.routines.plpgsql.declarations import compile_declarations
+from dsdb.sql.routines.plpgsql.queries import Expression
+from dsdb.sql.routines.plpgsql.scopes import Level, Scope
+from dsdb.sql.routines.plpgsql.variables import variable_target
+from dsdb.sql.session.context.port_failures import finish_error
+from dsdb.sql.types.sql_type import BOOL, TEXT, UNKNOWN
+
+_NOT_OTHERS = (*codes_of("query_canceled"), *codes_of("assert_failure"))
+_STEPS_PER_PAUSE = 10
+_SUBJECT = "__case_subject__"
+_LOOP_TITLES = {
+    syntax.OverIntegers: "FOR with integer loop variable",
+    syntax.OverCursor: "FOR over cursor",
+    syntax.OverArray: "FOREACH over array",
+}
+
+
+def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -> Step:
+    """Compile statements that run one after the other."""
+    steps: list[tuple[str, Step]] = []
+    for statement in statements:
+        scope.unit.line = statement.line
+        title, step = _compile(statement, scope)
+        steps.append((f" line {statement.line} at {title}", _pausing(step, len(steps))))
+
+    async def run_all(run: Activation) -> Jump | None:
+        for place, step in steps:
+            run.place = place
+            if (jump := await step(run)) is not None:
+                return jump
+        return None
+
+    return run_all
+
+
+def _pausing(step: Step, number: int) -> Step:
+    """Return a step of a list.  In a long list, some first let other tasks run."""
+
+    async def pause_first(run: Activation) -> Jump | None:
+        await run.frame.pause()
+        return await step(run)
+
+    return step if (number + 1) % _STEPS_PER_PAUSE else pause_first
+
+
+def _compile(statement: syntax.Statement, scope: Scope) -> tuple[str, Step]:
+    """Compile a statement.  Also return what the contexts of errors call it."""
+    match statement:
+        case syntax.Block():
+            return "statement block", compile_block(statement, scope)
+        case syntax.Assignment():
+            return "assignment", compile_assignment(statement, scope)
+        case syntax.Choice():
+            return "CASE" if statement.is_case else "IF", _compile_choice(statement, scope)
+        case syntax.Loop():
+            return _title_of_loop(statement.head), loops.compile_loop(statement, scope, compile_statements)
+        case syntax.Exit():
+            return "CONTINUE" if statement.is_continue else "EXIT", loops.compile_exit(statement, scope)
+        case syntax.Return():
+            return "RETURN NEXT" if statement.is_next else "RETURN", returns.compile_return(statement, scope)
+        case syntax.ReturnQuery():
+            return "RETURN QUERY", returns.compile_return_query(statement, scope)
+        case syntax.Raise():
+            return "RAISE", messages.compile_raise(statement, scope)
+        case syntax.Assert():
+            return "ASSERT", messages.compile_assert(statement, scope)
+        case syntax.Diagnostics():
+            return "GET STACKED DIAGNOSTICS" if statement.is_stacked else "GET DIAGNOSTICS", messages.compile_diagnostics(statement, scope)
+        case syntax.Command():
+            return "SQL statement" if isinstance(statement.query, syntax.Sql) else "EXECUTE", commands.compile_command(statement, scope)
+        case syntax.Perform():
+            return "PERFORM", commands.compile_perform(statement, scope)
+        case syntax.Call():
+            return "CALL", commands.compile_call(statement, scope)
+        case syntax.EndTransaction():
+            return "COMMIT" if statement.is_commit else "ROLLBACK", commands.compile_end_transaction(statement)
+        case syntax.Open():
+            return "OPEN", cursors.compile_open(statement, scope)
+        case syntax.Fetch():
+            return "FETCH" if statement.targets else "MOVE", cursors.compile_fetch(statement, scope)
+        case syntax.Close():
+            return "CLOSE", cursors.compile_close(statement, scope)
+        case _:
+            assert_never(statement)
+
+
+def _title_of_loop(head: syntax.LoopHead) -> str:
+    if isinstance(head, syntax.While):
+        return "LOOP" if head.condition is None else "WHILE"
+    if isinstance(head, syntax.OverRows):
+        return "FOR over SELECT rows" if isinstance(head.query, syntax.Sql) else "FOR over EXECUTE statement"
+    return _LOOP_TITLES[type(head)]
+
+
+def compile_block(block: syntax.Block, scope: Scope) -> Step:
+    """Compile a block."""
+    level = Level(block.label)
+    initializers, inner = compile_declarations(block.declarations, scope.entering(level))
+    initializers = [_pausing(step, number) for number, step in enumerate(initializers)]
+    body = compile_statements(block.body, inner)
+    if block.handlers:
+        body = _with_handlers(body, block.handlers, inner)
+    if not initializers and block.label is None:
+        return body
+
+    async def run_block(run: Activation) -> Jump | None:
+        for initialize in initializers:
+            await initialize(run)
+        jump = await body(run)
+        return None if jump is level.exit else jump
+
+    return run_block
+
+
+def _matches(codes: Sequence[str], sqlstate: str) -> bool:
+    is_other = syntax.OTHERS in codes and sqlstate not in _NOT_OTHERS
+    return is_other or sqlstate in codes or f"{sqlstate[:2]}000" in codes
+
+
+def _with_handlers(body: Step, handlers: Sequence[syntax.Handler], scope: Scope) -> Step:
+    state, message = [scope.unit.variable(name, TEXT, is_constant=True) for name in ("sqlstate", "sqlerrm")]
+    scope = scope.with_name(state.name, state).with_name(message.name, message)
+    compiled = [(handler.codes, compile_statements(handler.body, scope)) for handler in handlers]
+
+    async def run_guarded(run: Activation) -> Jump | None:
+        try:
+            async with run.frame.subtransaction():
+                return await body(run)
+        except SqlError as error:
+            handle = next((step for codes, step in compiled if _matches(codes, error.sqlstate)), None)
+            if handle is None or not is_catchable(error):
+                raise
+            run.describe(error)
+            # The handler may show the error, so it must lack the values that the user may not read.
+            finish_error(error, run.frame.execution.catalog, run.frame.execution.access)
+            outer_error, run.error = run.error, error.with_traceback(None)
+            run.values[state.slot], run.values[message.slot] = error.sqlstate, error.message
+        try:
+            return await handle(run)
+        finally:
+            run.error = outer_error
+
+    return run_guarded
+
+
+def _compile_choice(statement: syntax.Choice, scope: Scope) -> Step:
+    conditions, inner = [branch.condition for branch in statement.branches], scope
+    subject = None if statement.subject is None else Expression(statement.subject, scope)
+    if subject is not None:
+        variable = scope.unit.variable(_SUBJECT, UNKNOWN, is_flexible=True)
+        assign, inner, prefix = variable_target(variable), scope.with_name(_SUBJECT, variable), f"{_SUBJECT} IN ("
+        conditions = [syntax.Sql(f"{prefix}{values.text})", values.offset - len(prefix)) for values in conditions]
+    branches = [(Expression(sql, inner), compile_statements(branch.body, scope)) for sql, branch in zip(conditions, statement.branches)]
+    otherwise = None if statement.otherwise is None else compile_statements(statement.otherwise, scope)
+
+    async def choose(run: Activation) -> Jump | None:
+        if subject is not None:
+            await assign(run, *await subject.value(run))
+        for condition, body in branches:
+            if await condition.value_as(run, BOOL):
+                return await body(run)
+        if otherwise is None and statement.is_case:
+            raise condition_error("case_not_found", "case not found", hint="CASE statement is missing ELSE part.")
+        return None if otherwise is None else await otherwise(run)
+
+    return choose

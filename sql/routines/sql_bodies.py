@@ -1,0 +1,156 @@
+"""LANGUAGE sql: a body is a list of statements, and the rows of the last one are the result.
+
+Not here: the bodies that are inlined, and never run by themselves (`dsdb.sql.bind.scalars.routines.inlining`).
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.scalars.routines.bodies import InputName, ResultForm, input_named, result_form
+from dsdb.sql.bind.scalars.routines.polymorphism import is_polymorphic
+from dsdb.sql.bind.statements.bound_statement import result_columns
+from dsdb.sql.bind.statements.nested import NestedStatement, nested_statement
+from dsdb.sql.bind.stored.reading import body_statements
+from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.execute.calls.frame import Frame
+from dsdb.sql.execute.operators.run import ALL
+from dsdb.sql.functions.casts import cast_function
+from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.parse.session.transactions import TransactionStatement
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType, row_of
+from dsdb.storage.datum import Datum
+
+
+class _Step:
+    """A statement of a body, and the input for each of its parameters."""
+
+    def __init__(self, statement: NestedStatement, call: RoutineCall) -> None:
+        self.statement = statement
+        self.inputs: list[InputName] = [found for name in statement.variables if (found := input_named(call, name)) is not None]
+
+    def parameters(self, arguments: Sequence[Any]) -> list[Parameter]:
+        """Return its parameters for the values of the inputs."""
+        return [
+            Parameter(type_, arguments[place] if field is None or arguments[place] is None else arguments[place][field])
+            for place, field, type_ in self.inputs
+        ]
+
+
+def _steps(call: RoutineCall) -> list[_Step]:
+    references = call.routine.references if call.routine.is_standard_body else None
+    steps = []
+    for parsed in body_statements(call.routine.body, references):
+        statement = nested_statement(parsed, lambda name: input_named(call, name) is not None, "use_column")
+        # With other references, the same text means other tables.
+        parsed = msgspec.structs.replace(statement.parsed, key=(statement.parsed.key, references))
+        steps.append(_Step(msgspec.structs.replace(statement, parsed=parsed), call))
+    return steps
+
+
+def _context(routine: RoutineDescriptor) -> str:
+    return f'SQL function "{routine.name}"'
+
+
+class SqlBody:
+    """Implements `Body`."""
+
+    def __init__(self, call: RoutineCall) -> None:
+        self._call = call
+        try:
+            self._steps = _steps(call)
+            for step in self._steps:
+                if isinstance(step.statement.parsed.tree, TransactionStatement):
+                    raise FeatureNotSupportedError(f"{step.statement.parsed.tree.tag} is not allowed in an SQL function")
+            if not self._steps and call.result != VOID:
+                result_form(call, None)
+        except SqlError as error:
+            error.position = None
+            error.add_context(f"{_context(call.routine)} during startup")
+            raise
+        self._form: tuple[list[SqlType] | None, ResultForm] = (None, ResultForm((), is_row=False))
+        """The types of the last result's columns, and what became of them."""
+
+    async def run(self, frame: Frame, arguments: Sequence[Datum]) -> Any:
+        """See `Body.run`."""
+        call, number = self._call, 0
+        try:
+            for number, step in enumerate(self._steps, start=1):
+                if number == len(self._steps) and call.result != VOID:
+                    return await self._result(frame, step.statement, step.parameters(arguments))
+                is_last_query = number == len(self._steps) and step.statement.is_query and not call.routine.is_procedure
+                await frame.run(step.statement, step.parameters(arguments), 1 if is_last_query and not call.routine.returns_set else ALL)
+        except SqlError as error:
+            error.position = None
+            error.add_context(f"{_context(call.routine)} statement {number}")
+            raise
+        return [] if call.routine.returns_set else None
+
+    async def _result(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> Any:
+        if self._call.routine.returns_set:
+            return await self._values(frame, await frame.run(statement, parameters), ALL)
+        if (found := frame.evaluate_nowait(statement, parameters)) is not None and found[0] == self._call.result:
+            return found[1]
+        values = await self._values(frame, await frame.run(statement, parameters, 1, stops=True), 1)
+        return values[0] if values else None
+
+    async def _values(self, frame: Frame, result: Result, wanted: int) -> Sequence[Any]:
+        """Convert the first rows of the last statement to values of the routine's result."""
+        types = None if result.rows is None else [column.type for column in result.columns]
+        known, form = self._form
+        if types is None or types != known:
+            form = result_form(self._call, types)
+            self._form = (types, form)
+        assert types is not None, "as `result_form` checks"
+        rows: Sequence[Row] = (result.rows or ())[:wanted]
+        if self._call.result == RECORD:
+            # Only the statement tells the type of these rows, so each value takes it along.
+            own = row_of([column.name for column in result.columns], types) if form.is_row else types[0]
+            describe = cast_function(own, RECORD) or (lambda row: row)
+            return [None if value is None else describe(value) for value in (rows if form.is_row else [row[0] for row in rows])]
+        if tuple(types) != form.types:
+            rows = await _converted(frame, rows, types, form.types)
+        return rows if form.is_row else [row[0] for row in rows]
+
+
+async def _converted(frame: Frame, rows: Sequence[Row], sources: Sequence[SqlType], targets: Sequence[SqlType]) -> Sequence[Row]:
+    made = []
+    for row in rows:
+        await frame.pause()
+        made.append(tuple([await frame.convert(*each) for each in zip(row, sources, targets)]))
+    return made
+
+
+async def check_sql(routine: RoutineDescriptor, execution: Execution) -> None:
+    """Check a body as far as the present catalogue allows.  With polymorphic arguments, that is only its syntax.  Raises SqlErrors."""
+    if routine.result == TRIGGER:
+        raise InvalidFunctionDefinitionError("SQL functions cannot return type trigger")
+    for argument in routine.inputs:
+        if argument.type in (RECORD, TRIGGER, VOID):
+            raise InvalidFunctionDefinitionError(f"SQL functions cannot have arguments of type {argument.type}")
+    call = RoutineCall(routine, tuple([argument.type for argument in routine.arguments]), routine.result)
+    try:
+        if not routine.is_standard_body:
+            parse_statements(routine.body)  # `_steps` also reads the looser grammar of released versions
+        steps, columns = _steps(call), None
+        if any(map(is_polymorphic, call.types)):
+            return
+        for step in steps:
+            types = [found.type for found in step.inputs]
+            # The rights of its callers count, not those of its author.
+            binder = StatementBinder(execution.catalog, execution.session, types, len(types)).as_root()
+            binder.context.is_trial = True
+            columns = result_columns(step.statement.parsed, binder)
+        if routine.result != VOID:
+            result_form(call, None if columns is None else [column.type for column in columns])
+    except SqlError as error:
+        error.position = None  # it is one in another text
+        error.add_context(_context(routine))
+        raise

@@ -1,0 +1,110 @@
+"""Counts what statements do, for the pg_stat views: at their node, and for pg_stat_xact_* in their transaction block.
+
+Invariants:
+- Work counts when it is done, also if it is then rolled back or repeated.  Only the estimates of a table's rows wait for the commit.
+
+Not here: the counters (`dsdb.sql.ports.counters`), and the times of sessions (`dsdb.session.session_times`).
+"""
+
+from collections.abc import Sequence
+
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.published_cuts import note_write
+from dsdb.sql.errors import SqlError
+from dsdb.sql.ports.counters import PRIMARY, IndexCounts, TableCounts
+from dsdb.sql.ports.transactions import DeadlockError
+from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statistics.table import TableStatistics
+
+_DEADLOCK = "40P01"
+
+
+def _counts_of(table: TableDescriptor, execution: Execution) -> Sequence[TableCounts]:
+    """Return the counts of a table at the node, and in the open transaction if there is one."""
+    of_node, transaction = execution.services.cluster.counters.of_table(table.table_id, table.database_id), execution.session.transaction
+    if transaction is None:
+        return (of_node,)
+    known = transaction.counts
+    return of_node, known.get(table.table_id) or known.setdefault(table.table_id, TableCounts(table.table_id, table.database_id))
+
+
+class ScanCounter:
+    """Counts the reads of a table by some of its indexes, which may be the primary one; without any, its sequential scans.
+
+    is_covering: they fetch no rows from the table.
+    """
+
+    __slots__ = ("_index_ids", "_is_covering", "_table")
+
+    def __init__(self, table: TableDescriptor, indexes: Sequence[IndexDescriptor], *, is_covering: bool = False) -> None:
+        self._table, self._is_covering = table, is_covering
+        # Users do not know the primary index of a table without a primary key.
+        shown = [index.index_id for index in indexes if index.index_id != table.rows_id or not table.has_hidden_key(table.primary)]
+        self._index_ids = [PRIMARY if index_id == table.rows_id else index_id for index_id in dict.fromkeys(shown)]
+
+    def note(self, execution: Execution, scans: int, rows: int) -> None:
+        """Count scans that begin, and rows or entries that were read."""
+        for counts in _counts_of(self._table, execution):
+            if not self._index_ids:
+                counts.scans += scans
+                counts.scanned_rows += rows
+            for index_id in self._index_ids:
+                index = counts.indexes.get(index_id) or counts.indexes.setdefault(index_id, IndexCounts())
+                index.scans += scans
+                index.entries += rows
+                if not self._is_covering and index_id == self._index_ids[0]:
+                    index.rows += rows
+
+
+def count_changes(execution: Execution, table: TableDescriptor, rows: int, inserted: int = 0, deleted: int = 0) -> None:
+    """Note that a statement has changed rows of a table.  Those that it has neither inserted nor deleted are updated."""
+    if rows and execution.draft is not None:
+        note_write(execution.draft, table)
+    execution.note_changed(table, rows, inserted - deleted)
+    for counts in () if table.is_view or execution.is_replay else _counts_of(table, execution):
+        counts.inserted += inserted
+        counts.updated += rows - inserted - deleted
+        counts.deleted += deleted
+
+
+def base_of(table: TableDescriptor, known: TableStatistics | None) -> tuple[int, int]:
+    """Return `TableCounts.base` for a table and its statistics."""
+    return table.rows_id, 0 if known is None else known.made_us
+
+
+def report_committed(session: SessionState, services: Services) -> None:
+    """Hand over the rows that a session's commit has changed, for the statistics of their tables, and end its id."""
+    if session.open_ids:
+        services.end_ids(session)
+    for table, changed, added in session.added_rows.take():
+        if added:
+            services.growth.note_growth(table, added)
+        counts, base = (
+            services.cluster.counters.of_table(table.table_id, table.database_id),
+            base_of(table, services.statistics.peek(table)),
+        )
+        if counts.base != base:
+            counts.base, counts.changed, counts.added = base, 0, 0
+        counts.changed += changed
+        counts.added += added
+
+
+def count_transaction(session: SessionState, services: Services, *, is_committed: bool) -> None:
+    """Count the end of a client's transaction, or of its statement outside one."""
+    session.ended_transactions += 1
+    counters, catalog = services.cluster.counters, services.catalogs.newest
+    if catalog is not None and (database := catalog.database(session.database)) is not None:
+        counts = counters.of_database(database.database_id)
+        counts.commits += is_committed
+        counts.rollbacks += not is_committed
+        if counters.is_crowded:
+            counters.forget_dropped(catalog.table_by_id, lambda number: catalog.descriptor("database", number))
+
+
+def count_error(session: SessionState, services: Services, error: SqlError) -> None:
+    """Count the error of a statement if it is due to a deadlock, whichever SQLSTATE the session's mode gives that."""
+    catalog = services.catalogs.newest
+    is_deadlock = error.sqlstate == _DEADLOCK or isinstance(error.__cause__, DeadlockError)
+    if is_deadlock and catalog is not None and (database := catalog.database(session.database)) is not None:
+        services.cluster.counters.of_database(database.database_id).deadlocks += 1

@@ -1,0 +1,442 @@
+"""Runs statements: plans each text once, repeats attempts until one succeeds, commits, and turns failures into SQL errors.
+
+    prepare(text) ─▶ ParsedStatement … ─▶ run(session, statement, parameters)
+                       ├ no transaction is open    the statement gets its own:
+                       │     plan (cached) ▸ attempt: new transaction ▸ plan.run ▸ commit before the end of the catalogue's lease
+                       │       ├ TransactionRetryError     try again, a limited number of times, then 40001
+                       │       ├ DeadlineExceededError     renew the lease, try again
+                       │       ├ StatementRetryError       run in a block of its own, which keeps its locks between runs
+                       │       └ KeyExistsError, …         23505, 40003, … (`port_failures`)
+                       └ one is open, or begins    `transactions.session_transaction`
+
+Invariants:
+- A statement outside a transaction block is a transaction of its own, which `run` commits before it returns.
+- A statement is retried only before any of its rows were sent to the client.
+- The lease of the catalogue that a statement holds covers its commit timestamp; for a query, its read timestamp.
+
+Not here: time limits and cancellation, which the session handles.
+"""
+
+import math
+import re
+from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
+from functools import partial
+
+import trio
+
+from dsdb.sql.bind.context import computed_calls
+from dsdb.sql.bind.context.effects import (
+    ROW_STATEMENTS,
+    check_reads_only,
+    is_always_serializable,
+    may_run_at_once,
+    runs_in_block,
+    writes_rows,
+)
+from dsdb.sql.bind.statements.bound_statement import PreparedStatement
+from dsdb.sql.bind.statements.nested import assignment_to
+from dsdb.sql.catalog.draft import OutdatedTableError, check_used
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.ddl.schema.table_changes.rewrite import BlockNeededError
+from dsdb.sql.errors import (
+    CannotConnectNowError,
+    DiskFullError,
+    InsufficientPrivilegeError,
+    SerializationError,
+    SqlError,
+    UnknownOutcomeError,
+)
+from dsdb.sql.execute.plans.fetched_rows import FetchedRows
+from dsdb.sql.functions.call_record import CallRecord
+from dsdb.sql.large_objects.functions import call_function
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.calls import CallStatement, DoStatement
+from dsdb.sql.parse.session.transactions import TransactionStatement
+from dsdb.sql.ports.transaction_status import Begin
+from dsdb.sql.ports.transactions import (
+    DeadlineExceededError,
+    PortError,
+    StatementRetryError,
+    Transaction,
+    TransactionLateError,
+    TransactionRetryError,
+    WriteBlockedError,
+)
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX
+from dsdb.sql.routines.invoke import call_routine
+from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.session.context.as_of import past_timestamp
+from dsdb.sql.session.context.catalog_moves import adopt
+from dsdb.sql.session.context.counts import count_error, count_transaction, report_committed
+from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
+from dsdb.sql.session.context.services import Execution, Plan, Services
+from dsdb.sql.session.state.conflicts import shortened
+from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.result import Parameter, Result, as_batches
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.attempt import run_attempt
+from dsdb.sql.statements.declared_types import find_types
+from dsdb.sql.statements.discard import drop_temporary
+from dsdb.sql.statements.execute import CALLS, check_columns, resolve_execute
+from dsdb.sql.statements.executemany import may_run_together
+from dsdb.sql.statements.nested.computed import computer
+from dsdb.sql.statements.nested.procedure_run import ProcedureRun
+from dsdb.sql.statements.nested.runner import NestedStatements
+from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.sql.statements.transactions.at_once import run_at_once
+from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
+from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
+from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
+from dsdb.sql.text.scanner import masked
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.errors import CorruptionError
+from dsdb.storage.timestamp import Timestamp
+
+ATTEMPTS_MAX = 20
+"""Attempts at a statement.  After the last one the client gets 40001."""
+_RENEW_AFTER_OUTAGE_S = 4.0
+"""Time for a new lease after an attempt has waited long for ranges.  It covers a fail-over, but not a second outage."""
+_PAUSE_SECONDS = 0.001
+"""Back-off after the first conflict.  It doubles with each further one, up to the maximum."""
+_PAUSE_SECONDS_MAX = 0.1
+_SHOWS = re.compile(r"\s*show\b", re.IGNORECASE)
+"""These statements have no effect, and must run to have their columns."""
+_OF_DISKS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
+"""Errors that a full disk may cause."""
+
+
+class StatementExecutor:
+    """Runs the statements of all sessions of a node."""
+
+    def __init__(self, services: Services, cache_bytes: int = 0) -> None:
+        """cache_bytes: as for `StatementPlanner`."""
+        self._services = services
+        self._planner = StatementPlanner(cache_bytes)
+        self._transactions = SessionTransactions(services, self._planner)
+        computed_calls.COMPUTERS[:] = [computer]
+        services.nested, services.call_routine = NestedStatements(self._planner), call_routine
+        services.call_large_objects = call_function
+        services.catalogs.before_lease, services.catalogs.has_writers = partial(adopt, services), services.watches.has_writers
+        services.catalogs.has_locks = services.watches.has_locks
+        services.run_alone = self._transactions.run_alone
+        self.prepare = self._planner.prepare
+        self.prepare_in_thread = self._planner.prepare_in_thread
+
+    async def run(
+        self,
+        session: SessionState,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+        *,
+        begin: Begin = Begin.NO,
+        is_counted: bool = True,
+    ) -> Result:
+        """Run one statement in the session's transaction, or in a new one, which it commits.  begin: begin a transaction block first.
+
+        is_counted: it is the client's own statement.  Read the result's batches before the session's next statement.
+        Raises SqlErrors.  An open transaction has then failed, or has ended if its COMMIT failed.
+        *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
+        `session.has_committed` tells.
+        """
+        transaction, result = session.transaction, None
+        try:
+            is_special = session.transaction or begin or session.next_runs or session.read_only or session.temporary.empties_at_commit
+            if is_special or type(statement.tree) not in ROW_STATEMENTS:
+                result = await self._run(session, statement, parameters, begin)
+            else:
+                result = await self._attempts(session, statement, parameters)
+            return result
+        except _OF_DISKS as error:
+            self._name_full_disks(error)
+            if isinstance(error, UnknownOutcomeError):
+                session.locks.note_unknown_outcome()
+            raise
+        except SqlError as error:
+            if is_counted:
+                count_error(session, self._services, error)
+            if isinstance(error, SerializationError):
+                # The client will repeat the statement, and must not get its session locks twice.
+                session.locks.undo_attempt()
+            else:
+                error.position = error.position and error.position + statement.offset
+            raise
+        finally:
+            if is_counted and (session.transaction is None or (transaction is not None and transaction is not session.transaction)):
+                count_transaction(session, self._services, is_committed=result is not None and result.tag != "ROLLBACK")
+            if session.open_ids:
+                self._services.end_ids(session)
+            locks = session.locks
+            if locks.of_transaction and session.transaction is None:
+                locks.keep_first(0)
+            if locks.is_unsettled:
+                await locks.settle()
+
+    def _name_full_disks(self, error: SqlError) -> None:
+        if error.detail is None:
+            error.detail, hint = self._services.full_disks()
+            if hint is not None and isinstance(error, CannotConnectNowError):
+                error.hint = hint
+
+    async def _run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result:
+        call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None
+        if call is not None:
+            session.next_runs = ()
+            return await check_columns(call, await self.run(session, call.statement, call.parameters, begin=begin, is_counted=False))
+        if session.transaction is not None or begin or type(statement.tree) is TransactionStatement:
+            result = await self._transactions.run(session, statement, parameters, begin)
+            if result is not None:
+                return result
+        if isinstance(statement.tree, CallStatement | DoStatement):
+            session.next_runs = ()
+            return await ProcedureRun(self._services, self._planner, self._transactions, session).run(statement, parameters)
+        if runs_in_block(statement) or (session.temporary.empties_at_commit and writes_rows(statement)):
+            # Each run needs its own commit, which empties temporary tables.
+            session.next_runs = ()
+            return await self._transactions.run_alone(session, statement, parameters)
+        if may_run_at_once(statement) and self._services.catalogs.can_get_promises():
+            result = await run_at_once(self._transactions, session, statement, parameters)
+            if result is not None:
+                return result
+        if session.next_runs and self._may_commit_together(session, statement):
+            result = await self._transactions.run_together(session, statement, parameters)
+            if result is not None:
+                return result
+            session.commits_runs_together = False
+        if session.read_only:
+            check_reads_only(statement, session)
+        return await self._attempts(session, statement, parameters)
+
+    async def _attempts(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
+        """Run a statement in transactions of its own until one succeeds."""
+        past = None if statement.as_of is None else await self._past(session, statement.as_of)
+        start_ts: Timestamp | None = None
+        calls, settings, sequences = CallRecord(), session.settings, (session.sequence_values.copy(), session.last_sequence)
+        services, attempt, spent_s, needs_block, has_conflicted = self._services, 0, 0.0, False, False
+        while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
+            began = services.clock()
+            # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
+            txn = services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
+            if session.settings.is_postgres_mode and past is None and not is_always_serializable(statement):
+                txn.isolation = session.settings.isolation
+            try:
+                catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
+                session.transaction_id = None
+                session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
+                execution.calls, execution.is_retry, execution.began = calls, has_conflicted, began
+                try:
+                    return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
+                except BaseException as error:
+                    session.restore_settings(settings)
+                    session.added_rows.take()
+                    is_repeated = isinstance(error, TransactionRetryError | DeadlineExceededError)
+                    if isinstance(error, PortError | CorruptionError) and not is_repeated:
+                        raise to_sql_error(error, catalog, execution.access) from error
+                    raise
+            except BlockNeededError:
+                needs_block, session.next_runs = True, ()
+            except StatementRetryError:
+                needs_block, session.next_runs, session.retry_start_ts = True, (), txn.start_ts
+            except (TransactionRetryError, DeadlineExceededError, FencedTableError) as error:
+                spent_s += services.clock() - began if isinstance(error, TransactionLateError) else 0.0
+                if isinstance(error, FencedTableError):
+                    await self._services.catalogs.wait_unfenced(error.table_id)
+                elif isinstance(error, DeadlineExceededError):
+                    await _renew_lease(services, txn)
+                else:
+                    has_conflicted = True
+                    await trio.sleep(min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX))
+                attempt += not isinstance(error, FencedTableError)
+            # The next attempt must find the session as the first one did.
+            session.sequence_values, session.last_sequence = sequences[0].copy(), sequences[1]
+            session.locks.undo_attempt()
+            calls.restart_transaction()
+            if needs_block:
+                return await self._transactions.run_alone(session, statement, parameters, calls=calls)
+            start_ts = txn.start_ts
+        raise _given_up(statement, attempt, spent_s)
+
+    def _may_commit_together(self, session: SessionState, statement: ParsedStatement) -> bool:
+        """Tell whether the next runs of a statement may share its transaction.  Not under a time limit, which is meant for one run."""
+        is_plain = session.commits_runs_together and not session.settings.statement_timeout_ms and statement.as_of is None
+        return is_plain and may_run_together(statement, self._services)
+
+    def cursor_of(self, result: Result) -> Cursor:
+        """Return a cursor over the rows of a result, for a client that reads them in steps."""
+        if result.rest is not None:
+            return Cursor(result.columns, FetchedRows(result, self._services))
+        return Cursor(result.columns, self._services.waiting(as_batches(result), result.columns))
+
+    async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement:
+        """Return the types of a statement's parameters and the columns of its result, without running it.
+
+        types: of the first parameters, UNKNOWN for those that the context decides.  Raises SqlErrors about the statement.
+        """
+        if type(statement.tree) is TransactionStatement:
+            return PreparedStatement(statement=statement, types=(), columns=None)
+        if _SHOWS.match(masked(statement.text[:SYNCHRONOUS_CHARS_MAX])) and not statement.parameters:
+            columns = (await self.run(session, statement, ())).columns
+            return PreparedStatement(statement=statement, types=(), columns=columns)
+        transaction = session.transaction
+        catalog = None if transaction is None else transaction.shown_catalog
+        if transaction is not None and catalog is not None:
+            try:
+                return self._planner.describe(session, statement, types, catalog)
+            except InsufficientPrivilegeError:
+                # The transaction's next statement will have the present rights.
+                if transaction.draft is not None:
+                    raise
+        catalogs = self._services.catalogs
+        held = catalogs.acquire_nowait() or await catalogs.acquire()
+        try:
+            return self._planner.describe(session, statement, types, session.temporary.shown_in(held))
+        except SqlError as error:
+            # The catalogue of an idle node may be old, so an error such as a missing table counts only under the lease.
+            if error.sqlstate[:2] not in CATALOG_ERROR_CLASSES or not await catalogs.has_expired(held):
+                raise
+        finally:
+            catalogs.release(held)
+        await catalogs.renew()
+        return await self.describe(session, statement, types)
+
+    async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
+        """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""
+        return await find_types(self._services, session, oids)
+
+    def now(self, session: SessionState) -> int:
+        """Return the value that now() would have in a statement of a session."""
+        return self._services.now() if session.transaction is None else session.transaction.now
+
+    async def convert(self, session: SessionState, given: Parameter, target: SqlType) -> Parameter:
+        """Convert a parameter as an assignment does, which checks the constraints of domains.  Raises as `run` does."""
+        result = await self.run(session, assignment_to(target).parsed, [given], is_counted=False)
+        batches = [] if result.batches is None else [batch async for batch in result.batches]
+        [(value,)] = result.rows or [row for batch in batches for row in rows_of_batch(batch, result.columns)]
+        return Parameter(target, value)
+
+    async def execute(self, session: SessionState, text: str, parameters: Sequence[Parameter] = ()) -> AsyncIterator[Result]:
+        """Run the statements of a text in order.  Each begins after the caller has read the result of the previous one.
+
+        The first error ends the text; earlier statements stay committed.
+        """
+        try:
+            statements = await self.prepare_in_thread(text)
+        except SqlError:
+            session.fail_transaction()
+            raise
+        for at, statement in enumerate(statements):
+            if at:
+                # Some statements never wait, so let other tasks run here.
+                await trio.lowlevel.checkpoint()
+            # A single statement must use all parameters; several statements use those that they name.
+            given = parameters if len(statements) == 1 else parameters[: statement.parameters]
+            yield await self.run(session, statement, given)
+
+    @property
+    def temporary_schemas(self) -> Collection[int]:
+        """Ids of the schemas for temporary objects of this node's sessions."""
+        return self._services.temporary_schemas
+
+    @property
+    def failed_discards(self) -> int:
+        """As of `LiveSchemas`."""
+        return self._services.temporary_schemas.failed_discards
+
+    async def end(self, session: SessionState) -> None:
+        """Roll back the open transaction of a closing session, and remove its temporary objects and locks.  Never raises."""
+        if session.transaction is not None:
+            count_transaction(session, self._services, is_committed=False)
+        await self._transactions.end(session)
+        self._services.end_ids(session)
+        with trio.CancelScope(shield=True):
+            await session.cursors.close_all()
+        await drop_temporary(session, self._services)
+        await session.locks.end()
+
+    async def _past(self, session: SessionState, text: str) -> Timestamp:
+        try:
+            return await past_timestamp(text, self._services)
+        except PortError as error:
+            catalog = await self._services.catalogs.acquire()
+            self._services.catalogs.release(catalog)
+            raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
+
+
+def _commit(execution: Execution, plan: Plan) -> Awaitable[None] | None:
+    """End a statement's transaction within its catalogue's lease."""
+    if execution.txn.channel_commands is not None:
+        return _commit_with_channels(execution, plan)
+    return _commit_writes(execution) if plan.is_writing else execution.check_lease() if plan.is_reading else None
+
+
+async def _commit_with_channels(execution: Execution, plan: Plan) -> None:
+    async with changing_channels(execution.session, execution.services, execution.txn):
+        if plan.is_writing:
+            await _commit_writes(execution)
+            return
+        if plan.is_reading:
+            await execution.check_and_release_catalog()
+        await notify_alone(execution.session, execution.services, execution.txn)
+
+
+async def _renew_lease(services: Services, txn: Transaction) -> None:
+    """Renew the catalogue's lease for another attempt.  Raises CannotConnectNowError, soon if the last attempt has waited out an outage."""
+    with trio.move_on_after(_RENEW_AFTER_OUTAGE_S if txn.has_waited_long else math.inf) as waiting:
+        await services.catalogs.renew()
+    if waiting.cancelled_caught:
+        raise CannotConnectNowError("the cluster did not answer in time", hint="Connect to another node of the cluster, or try again.")
+
+
+async def _commit_writes(execution: Execution) -> None:
+    await execution.txn.wait_for_large()
+    if execution.txn.has_flushed:
+        # It has run for long, so the lease may have expired, or expire soon.
+        await execution.services.catalogs.renew(execution.services.clock() - execution.began)
+    if not execution.holds_catalog and execution.written:
+        await _hold_catalog_again(execution)
+    locks, execution.is_committing = execution.session.locks, True
+    while True:
+        if execution.txn.relies_on_locks:
+            await execution.txn.confirm_locks()
+        catalog = execution.leased
+        deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
+        try:
+            ts = await execution.txn.commit(deadline=deadline, may_wait=False)
+            break
+        except WriteBlockedError:
+            execution.has_locked = True
+        await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
+    session = execution.session
+    execution.services.commits.add((ts, session.login_user, session.pid, dict.fromkeys(execution.written, shortened(execution.text))))
+    report_committed(session, execution.services)
+    session.note_commit()
+
+
+async def _hold_catalog_again(execution: Execution) -> None:
+    """Hold the present catalogue for the commit of a long write, which has released its own.  Raises DeadlineExceededError.
+
+    Schema changes have not waited for the write meanwhile, so its rows may lack a new index, constraint or trigger.
+    """
+    catalogs, used = execution.services.catalogs, execution.held
+    execution.held = present = execution.session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+    execution.holds_catalog, execution.moves = True, None
+    if present.edition != used.edition:
+        try:
+            check_used(execution.used_tables, execution.written, used, present)
+        except OutdatedTableError as error:
+            raise DeadlineExceededError("a table was changed while the statement wrote many rows") from error
+
+
+def _given_up(statement: ParsedStatement, attempts: int, blocked_s: float) -> SerializationError:
+    """Return the error after the last attempt.  blocked_s: time of the attempts that waited for another transaction in vain."""
+    tables = tables_in([statement])
+    if blocked_s >= RETRY_SECONDS_MAX:
+        return SerializationError(
+            f"could not serialize access: {tables} written by another transaction that did not end within {blocked_s:.0f} s",
+            hint="Run the statement again. If it fails again, look for a dead node or a full disk in system.stores.",
+        )
+    return SerializationError(
+        f"could not serialize access: {tables} changed by others at each of {attempts} attempts", hint="Run the statement again."
+    )
+
+
+__all__ = ["ATTEMPTS_MAX", "StatementExecutor"]

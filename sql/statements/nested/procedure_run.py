@@ -1,0 +1,141 @@
+"""CALL and DO outside a transaction block, whose procedure may commit and roll back.
+
+    begin ▸ statements … COMMIT ▸ begin ▸ statements … ROLLBACK ▸ begin ▸ statements … ▸ commit
+
+One Execution serves all these transactions, because the calls in progress refer to it.
+
+Invariants:
+- After a conflict the procedure starts again only if it has committed nothing.  Otherwise the client gets 40001.
+- Each transaction has the catalogue of its own beginning, and delays no schema change.
+"""
+
+from collections.abc import Sequence
+
+import trio
+
+from dsdb.sql.errors import SerializationError, SqlError
+from dsdb.sql.execute.calls.pauses import leave_catalog
+from dsdb.sql.functions.call_record import CallRecord
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.pg_catalog.postgres.reader import StatementReader
+from dsdb.sql.ports.transactions import DeadlineExceededError, PortError
+from dsdb.sql.session.context.port_failures import FencedTableError
+from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.state.open_transaction import OpenTransaction
+from dsdb.sql.session.state.result import Notice, Parameter, Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.attempt import run_attempt
+from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
+from dsdb.sql.statements.transactions.conflict_errors import error_of_block
+from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS
+from dsdb.sql.statements.transactions.session_transaction import ALONE_ATTEMPTS_MAX, SessionTransactions
+from dsdb.storage.errors import CorruptionError
+
+
+class ProcedureRun:
+    """One CALL or DO.  Implements `TransactionControl`."""
+
+    def __init__(self, services: Services, planner: StatementPlanner, transactions: SessionTransactions, session: SessionState) -> None:
+        self._services = services
+        self._planner = planner
+        self._transactions = transactions
+        self._attempts = BlockAttempts(services, planner)
+        self._session = session
+        self._calls = CallRecord()
+        self._has_committed = False
+        self._execution: Execution
+        """Of the outermost statement."""
+
+    async def run(self, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
+        """Run the statement, and commit its last transaction.  Raises SqlErrors."""
+        session, attempt = self._session, 0
+        while True:
+            attempt += 1
+            try:
+                return await self._attempt(statement, parameters)
+            except SerializationError:
+                if attempt == ALONE_ATTEMPTS_MAX or self._has_committed:
+                    raise
+                session.retry_start_ts = self._execution.txn.start_ts
+            finally:
+                await self._transactions.end(session)
+            session.locks.undo_attempt()
+            self._calls.restart_transaction()
+            await trio.sleep(PAUSE_SECONDS * attempt)
+
+    async def _attempt(self, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
+        session, services = self._session, self._services
+        transaction = self._begin()
+        try:
+            execution = self._execution = await self._new_execution(transaction)
+            _, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, None)
+            try:
+                result.notices += await self._end(commit=True)
+            except SqlError as error:
+                error.notices = result.notices
+                raise
+        except (PortError, CorruptionError, FencedTableError) as error:
+            transaction = session.transaction or transaction
+            transaction.fail()
+            catalog = transaction.shown_catalog or await self._attempts.present_catalog()
+            failure = await error_of_block(error, session.settings, transaction, catalog, services)
+            if isinstance(error, FencedTableError) and not self._has_committed:
+                await services.catalogs.wait_unfenced(error.table_id)
+            raise failure from error
+        return result
+
+    async def end_transaction(self, *, commit: bool, chain: bool) -> None:
+        """See `TransactionControl`."""
+        session, ended, root = self._session, self._session.transaction, self._execution
+        assert ended is not None, "each part of the procedure has one"
+        root.notices += await self._end(commit=commit)
+        session.locks.keep_first(0)
+        await session.locks.settle()
+        transaction = self._begin(ended if chain else None)
+        begun = await self._new_execution(transaction)
+        assert root.nesting is not None, "it is running"
+        root.nesting.begin_transaction()
+        root.take_transaction_of(begun)
+        session.now, session.caller.reader = transaction.now, StatementReader(root)
+
+    def _begin(self, chained: OpenTransaction | None = None) -> OpenTransaction:
+        transaction = self._transactions.begin(self._session, is_implicit=False)
+        transaction.journal.close()
+        if chained is not None:
+            transaction.level, transaction.read_only = chained.level, chained.read_only
+        transaction.calls = self._calls
+        transaction.fix_isolation(self._session.settings, is_serializable=False)
+        return transaction
+
+    async def _new_execution(self, transaction: OpenTransaction) -> Execution:
+        """Give a transaction the present catalogue, and return an execution in it."""
+        session, catalogs = self._session, self._services.catalogs
+        for renewals in range(ALONE_ATTEMPTS_MAX):
+            catalog = session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+            execution = self._attempts.new_execution(session, transaction, catalog, is_held=True)
+            execution.nesting = Nesting(control=self)
+            try:
+                await leave_catalog(execution, execution.nesting)
+                break
+            except DeadlineExceededError:
+                if renewals + 1 == ALONE_ATTEMPTS_MAX:
+                    raise
+            finally:
+                execution.release_catalog()
+            await catalogs.renew()
+        return execution
+
+    async def _end(self, *, commit: bool) -> tuple[Notice, ...]:
+        """End the transaction.  Return the notices of its deferred triggers."""
+        session, transaction = self._session, self._session.transaction
+        assert transaction is not None, "each part of the procedure has one"
+        if not commit:
+            await self._transactions.end(session)
+            return ()
+        await self._attempts.note_statement(transaction, self._execution, is_held=False)
+        has_changes = transaction.has_written or transaction.draft is not None or transaction.txn.channel_commands is not None
+        await self._transactions.commit(session)
+        self._has_committed |= has_changes or transaction.has_written
+        return transaction.last_notices

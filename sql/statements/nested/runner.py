@@ -1,0 +1,419 @@
+"""Runs the statements of routines in the transaction of the client's statement, with plans from the node's cache.
+
+    frame ─▶ plan ▸ may it run here? ▸ an Execution of its own ▸ plan.run ▸ the statement's end ▸ tell the outermost statement
+
+Outside a transaction block only queries run.  For any other statement the client's statement starts again in a block of its own.
+
+Invariants:
+- A nested statement sees the writes of all earlier ones.  Under READ COMMITTED it has a snapshot of its own (rule 47).
+- It is checked as a client's statement is: rights, read-only transactions, table locks, foreign keys, the audit log.
+- It does not change the structure of a table that a statement around it is using.
+- A statement that a replay cannot repeat closes the transaction's journal.
+"""
+
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import aclosing
+from copy import copy
+from functools import cache
+from typing import cast
+
+import pyarrow as pa
+
+from dsdb.sql.bind.context.effects import catalog_change, check_reads_only, may_use_rows, must_be_alone
+from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
+from dsdb.sql.bind.statements.nested import KnownScalar, NestedStatement, nested_statements
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError
+from dsdb.sql.errors.routines import TableInUseError
+from dsdb.sql.execute.calls.frame import Frame, no_query
+from dsdb.sql.execute.calls.pauses import commits_with_catalog, follow_catalog, leave_catalog
+from dsdb.sql.execute.calls.restricted import check_unrestricted
+from dsdb.sql.execute.calls.subtransactions import InnerSavepoint
+from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
+from dsdb.sql.execute.operators.on_demand import RowsOnDemand
+from dsdb.sql.execute.plans.locked_rows import open_with_effects
+from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.parse.admin.show import ShowStatement
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
+from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
+from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
+from dsdb.sql.pg_catalog.postgres.reader import StatementReader
+from dsdb.sql.ports.transactions import Isolation, RowLockedError, StatementRetryError
+from dsdb.sql.resources.memory_budget import HeldRows
+from dsdb.sql.resources.worker_thread import are_heavy, is_statement_heavy, mark_statement
+from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.session.context.catalog_moves import check_found
+from dsdb.sql.session.context.notifications import ChannelPlan
+from dsdb.sql.session.context.port_failures import finish_error, to_sql_error
+from dsdb.sql.session.context.services import BlockNeededError, Execution, Plan
+from dsdb.sql.session.context.table_locks import TableChangedError, check_same_tables
+from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.pace import PAUSE_COST, Pace
+from dsdb.sql.session.state.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
+from dsdb.sql.statements.attempt import checked_reads, enter_tables, finish_statement
+from dsdb.sql.statements.audited import note_failure, note_statement
+from dsdb.sql.statements.execute import CALLS, resolve_execute
+from dsdb.sql.statements.plan_cache import CachedPlan
+from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.sql.statements.transactions.statement_snapshots import RUNS_MAX
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+from dsdb.storage.arrays import ShapedArray
+from dsdb.storage.datum import Datum
+
+STATEMENT_WORK = 125
+"""The work of a statement, as `Pace` counts it."""
+PLANNING_WORK = 50
+"""The work of finding or making the plan of an expression."""
+INLINE_ITEMS_MAX = 20_000
+"""Items of the arrays of an expression that is evaluated on the event loop.  Printing them takes some 10 ms."""
+ITEMS_PER_WORK = 20
+LOOP_ROWS = (10, 50)
+"""Rows that a loop computes first, and then at a time, as in PostgreSQL.  One that may commit takes one at a time."""
+
+_REPLAYED = (QueryPlan, ChannelPlan, CallPlan, DoPlan)
+"""Plans whose only effects are writes of the transaction, recorded calls, and those of their own nested statements."""
+_RunPlan = Callable[[Plan, Execution], Awaitable[Result]]
+"""Runs a plan in another way than its own."""
+
+
+class NestedStatements:
+    """Implements `NestedRunner` for a node."""
+
+    def __init__(self, planner: StatementPlanner) -> None:
+        self._planner = planner
+
+    def evaluate_nowait(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
+        """See `Frame.evaluate_nowait`."""
+        execution = frame.execution
+        session, catalog, known = execution.session, (execution.outermost or execution).catalog, statement.last_scalar
+        is_seeded = session.random_values is not None
+        context = (catalog.version, session.temporary.number, session.database, is_seeded, *map(type_of_parameter, parameters))
+        try:
+            if known is None or known.settings is not session.settings.identity or known.context != context:
+                known = statement.last_scalar = self._scalar(frame, statement, parameters, context)
+            if known.compute is None:
+                return None
+            values = known.values(parameters, session.statement_values())
+            if are_heavy(values) and not _take_long_arrays(values, frame.execution.pace):
+                return None
+            return known.type, known.compute((), values)
+        except SqlError as error:
+            error.position = None
+            raise
+
+    def _scalar(
+        self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], context: tuple[object, ...]
+    ) -> KnownScalar:
+        session = frame.execution.session
+        frame.execution.pace.work += PLANNING_WORK
+        inputs, session.inputs = session.inputs, frame.inputs
+        try:
+            cached = self._planner.plan(session, statement.parsed, parameters, frame.execution.root.catalog)
+        finally:
+            session.inputs = inputs
+        plan = cached.plan
+        if type(plan) is not QueryPlan or plan.scalar is None:
+            return KnownScalar(session.settings.identity, context, UNKNOWN, None, lambda *_: ())
+        return KnownScalar(session.settings.identity, context, plan.columns[0].type, plan.scalar, cached.values)
+
+    async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
+        """See `Frame.run`."""
+
+        def first_rows(plan: Plan, execution: Execution) -> Awaitable[Result]:
+            return plan.first_rows(execution, wanted) if type(plan) is QueryPlan else plan.run(execution)
+
+        result, found = await self._run(frame, statement.parsed, parameters, first_rows if stops else None)
+        if found is not None:
+            rows: HeldRows[Row] = HeldRows("the rows of a function's statement need")
+            async with aclosing(row_parts(found.slice(0, min(wanted, len(found))), result.columns)) as parts:
+                async for part in parts:
+                    rows.take(part)
+            result.rows = rows
+        return result
+
+    async def parts(
+        self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_loop: bool
+    ) -> AsyncGenerator[Result, None]:
+        """See `Frame.parts`."""
+        may_commit = frame.nesting.control is not None and not frame.nesting.atomic
+        first_count, count = (1, 1) if may_commit else LOOP_ROWS
+
+        def first_part(plan: Plan, execution: Execution) -> Awaitable[Result]:
+            return plan.first_part(execution, first_count) if type(plan) is QueryPlan and plan.has_effects else plan.run(execution)
+
+        async def next_part(execution: Execution) -> None:
+            result.rows = await rest.take(count, execution)
+
+        result, found = await self._run(frame, statement.parsed, parameters, first_part if is_loop else None)
+        if found is None or not len(found):
+            result.rows, rest = result.rows if found is None else [], cast(RowsOnDemand, result.rest)
+            yield result
+            while result.rest is not None and not rest.is_over:
+                await self.within_statement(frame, next_part)
+                yield result
+            return
+        async with aclosing(row_parts(found, result.columns)) as parts:
+            del found
+            async for part in parts:
+                yield Result(result.tag, result.columns, part, row_count=result.row_count)
+
+    async def cursor(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
+        """See `Frame.cursor`."""
+        frame.use_cursors()
+        opened: Cursor | None = None
+
+        async def run(plan: Plan, execution: Execution) -> Result:
+            nonlocal opened
+            if type(plan) is not QueryPlan or not plan.has_effects:
+                return await plan.run(execution)
+            batches, keys = await open_with_effects(plan, execution, with_keys=plan.query.locks_result)
+            await batches.hold()
+            opened = Cursor(plan.columns, batches, is_scrollable=is_scrollable, statement=statement.text, keys=keys)
+            return Result("SELECT")
+
+        result, found = await self._run(frame, statement.parsed, parameters, run)
+        if opened is not None:
+            return opened
+        if found is None and result.rows is None:
+            raise no_query(result)
+        batches = frame.execution.services.waiting(as_batches(result) if found is None else _batches_of(found), result.columns)
+        return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text)
+
+    async def within_statement(self, frame: Frame, work: Callable[[Execution], Awaitable[None]]) -> None:
+        """See `Frame.within_statement`."""
+
+        async def run(plan: Plan, execution: Execution) -> Result:
+            await work(execution)
+            return Result("SELECT")
+
+        await self._run(frame, _empty_query(), (), run)
+
+    async def _run(
+        self, frame: Frame, statement: ParsedStatement, parameters: Sequence[Parameter], run: _RunPlan | None = None
+    ) -> tuple[Result, pa.Table | None]:
+        """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
+        execution, nesting = frame.execution, frame.nesting
+        session, root = execution.session, execution.root
+        if frame.store_rows is not None:
+            await frame.store_rows()
+        root.pace.work += STATEMENT_WORK
+        if root.pace.work >= PAUSE_COST:
+            await root.pace.pause()
+        of_caller = session.inputs, session.next_runs, is_statement_heavy()
+        session.inputs, session.next_runs = frame.inputs, ()
+        try:
+            if isinstance(statement.tree, CALLS) and (call := await resolve_execute(root.services, session, statement, parameters)):
+                statement, parameters = call.statement, call.parameters
+            if isinstance(statement.tree, TransactionStatement) and await frame.set_transaction(statement.tree):
+                return Result("SET"), None
+            nesting.has_just_begun = False
+            _check_allowed(statement, frame)
+            if not nesting.has_left_catalog and (root.is_in_block or not commits_with_catalog(root)):
+                await leave_catalog(root, nesting)
+            cached = self._planner.known_plan(session, statement, parameters, root.catalog)
+            cached = cached or await self._planner.plan_in_thread(session, statement, parameters, root.catalog)
+            await _prepare_transaction(statement, cached, frame)
+            if not frame.is_volatile or root.txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
+                return await _run_once(statement, cached, parameters, frame, run)
+            return await _run_at_own_snapshot(statement, cached, parameters, frame, run, self._planner)
+        except RowLockedError as error:
+            raise to_sql_error(error, root.catalog, execution.access) from error
+        except SqlError as error:
+            error.position = None
+            finish_error(error, root.catalog, execution.access)
+            if root.services.audit is not None and root.services.audit.is_on and not root.is_replay and error.context is None:
+                note_failure(root.services.audit, execution, statement, error)
+            raise
+        finally:
+            session.inputs, session.next_runs = of_caller[:2]
+            mark_statement(of_caller[2])
+
+
+@cache
+def _empty_query() -> ParsedStatement:
+    return nested_statements("SELECT", is_variable=lambda parts: False)[0].parsed
+
+
+def _take_long_arrays(values: Sequence[Datum], pace: Pace) -> bool:
+    """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
+    items = sum([len(value) for value in values if isinstance(value, tuple | ShapedArray)])
+    if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if not isinstance(value, tuple | ShapedArray)]):
+        return False
+    pace.work += items // ITEMS_PER_WORK
+    return True
+
+
+async def _batches_of(found: pa.Table) -> AsyncIterator[pa.RecordBatch]:
+    for batch in found.to_batches():
+        yield batch
+
+
+def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
+    """Refuse a statement that no routine can run, or not this one."""
+    tree, session, change = statement.tree, frame.execution.session, catalog_change(statement)
+    if isinstance(tree, TransactionStatement):
+        if tree.verb in (Verb.SET_TRANSACTION, Verb.SET_CHARACTERISTICS):
+            raise FeatureNotSupportedError(
+                "in a routine, SET TRANSACTION must directly follow COMMIT or ROLLBACK", hint="Set default_transaction_isolation."
+            )
+        raise FeatureNotSupportedError(f"{tree.tag} is not allowed in a function", hint="Use a block with an EXCEPTION clause instead.")
+    if isinstance(tree, CopyStatement | ImportStatement):
+        raise FeatureNotSupportedError("cannot COPY to/from client in a function")
+    if frame.nesting.restrictions:
+        check_unrestricted(statement)
+    if statement.as_of is not None:
+        raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a function", hint="Give it to the calling statement.")
+    if change is not None and must_be_alone(change):
+        raise ActiveTransactionError(f"{change} cannot be executed from a function")
+    if session.reads_past or (session.read_only if session.transaction is None else session.transaction.read_only):
+        check_reads_only(statement, session)
+
+
+def _check_only_reads(statement: ParsedStatement, plan: Plan) -> None:
+    """Refuse a statement of a function that is not VOLATILE, unless it only reads."""
+    if isinstance(plan, QueryPlan) and not plan.is_writing:
+        if not plan.is_locking:
+            return
+        what = "SELECT FOR UPDATE"
+    elif plan.is_writing or catalog_change(statement) or isinstance(plan, CallPlan | DoPlan | ChannelPlan):
+        what = catalog_change(statement) or statement.text.split(None, 1)[0].upper()
+    elif statement.text[:3].upper() == "SET":
+        what = "SET"
+    else:
+        return
+    raise FeatureNotSupportedError(f"{what} is not allowed in a non-volatile function")
+
+
+async def _prepare_transaction(statement: ParsedStatement, cached: CachedPlan, frame: Frame) -> None:
+    """Make the transaction ready for a statement.  Raises BlockNeededError if there must be a block, and there is none."""
+    nesting, root, plan = frame.nesting, frame.execution.root, cached.plan
+    session, transaction = root.session, root.session.transaction
+    if not frame.is_volatile:
+        _check_only_reads(statement, plan)
+    if session.reads_past and plan.is_writing:
+        raise ReadOnlyTransactionError("cannot change rows in a statement AS OF SYSTEM TIME")
+    reads_after_locks = session.locks.is_newer_than_reads and nesting.has_left_catalog and may_use_rows(statement)
+    if transaction is None:
+        is_query = type(plan) is QueryPlan and not plan.is_locking and (nesting.has_left_catalog or not plan.has_effects)
+        if not session.reads_past and (not is_query or reads_after_locks):
+            raise BlockNeededError
+        if not is_query:
+            raise FeatureNotSupportedError("a function can only run queries in a statement AS OF SYSTEM TIME")
+        return
+    if not isinstance(plan, _REPLAYED) and not isinstance(statement.tree, ShowStatement):
+        transaction.journal.close()
+    if session.cursors:
+        await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
+    if root.services.catalogs.is_old:
+        # The statement's end compares its catalogue with the node's, which must be the present one.
+        await root.services.catalogs.renew()
+    if reads_after_locks:
+        if transaction.txn.isolation is Isolation.SERIALIZABLE and not transaction.is_historical:
+            await transaction.txn.advance()
+            nesting.has_newer_reads = True
+        session.locks.is_newer_than_reads = False
+    transaction.note_statement(statement)
+
+
+async def _run_at_own_snapshot(
+    statement: ParsedStatement,
+    cached: CachedPlan,
+    parameters: Sequence[Parameter],
+    frame: Frame,
+    run: _RunPlan | None,
+    planner: StatementPlanner,
+) -> tuple[Result, pa.Table | None]:
+    """Under READ COMMITTED: run a statement at a new snapshot, and again if a row or one of its tables changes under it."""
+    root = frame.execution.root
+    session, catalogs = root.session, root.services.catalogs
+    if not root.is_in_block and cached.tables and not session.reads_past:
+        # Only a block checks its catalogue again after reads at later timestamps.
+        raise BlockNeededError
+    frame.nesting.has_newer_reads = True
+    savepoint, notices, runs = InnerSavepoint(frame.execution), len(root.notices), 0
+    locks, tables = session.locks.changes, len(session.locks.of_transaction)
+
+    def is_behind() -> bool:
+        return bool(cached.tables) and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.held))
+
+    try:
+        while True:
+            runs += 1
+            try:
+                if is_behind():
+                    await check_same_tables(cached.tables, root)
+                with root.whole_txn.nested_statement():
+                    found = await _run_once(statement, cached, parameters, frame, run)
+                if is_behind():
+                    await check_same_tables(cached.tables, root)
+                return found
+            except (StatementRetryError, TableChangedError) as error:
+                # Only a new run of the outermost statement can undo locks of the session.
+                if runs == RUNS_MAX or locks != session.locks.changes:
+                    raise
+                await savepoint.roll_back(keeps_locks=True)
+                del root.notices[notices:]
+                if isinstance(error, TableChangedError):
+                    await follow_catalog(frame.execution, tables)
+                    cached = await planner.plan_in_thread(session, statement, parameters, root.catalog)
+    finally:
+        savepoint.release()
+
+
+async def _run_once(
+    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame, run: _RunPlan | None
+) -> tuple[Result, pa.Table | None]:
+    caller, nesting, plan = frame.execution, frame.nesting, cached.plan
+    root, session = caller.root, caller.session
+    execution, before = _execution_within(caller, frame.is_volatile), root.catalog
+    execution.text, execution.tables, execution.plan = statement.text, cached.tables, plan
+    execution.parameters = cached.values(parameters, session.statement_values())
+    mark_statement(cached.is_long or are_heavy(list(map(value_of_parameter, parameters))))
+    check_found(root, cached.tables)
+    nesting.tables |= cached.tables
+    nesting.is_writing |= plan.is_writing
+    await enter_tables(cached, execution)
+    reader, session.caller.reader = session.caller.reader, StatementReader(execution)
+    formats = enter_formats(session.settings.formats)
+    try:
+        with checked_reads(statement, execution):
+            result = await (plan.run(execution) if run is None else run(plan, execution))
+            found = None if result.batches is None else await table_of(result, execution)
+            await finish_statement(cached, execution)
+    finally:
+        leave_formats(formats)
+        session.caller.reader = reader
+        root.has_locked |= execution.has_locked
+    if found is not None:
+        result.batches, result.row_count = None, len(found)
+    if execution.catalog is not before and not isinstance(plan, CallPlan | DoPlan):
+        _check_unused(caller, before, execution.catalog, statement)
+        caller.use_draft(execution.draft, execution.catalog)
+        session.caller.reader = StatementReader(caller)
+    if root.services.audit is not None and root.services.audit.is_on and not root.is_replay:
+        note_statement(root.services.audit, execution, statement, cached.tables)
+    for notice in result.notices:
+        frame.notice(notice)
+    return result, found
+
+
+def _execution_within(caller: Execution, is_volatile: bool) -> Execution:
+    """Return the execution of a nested statement.  It shares the notices and the written tables with its caller."""
+    root, execution = caller.root, copy(caller)
+    execution.outermost, execution.caller = root, caller
+    execution.txn = root.whole_txn if is_volatile and not caller.session.reads_past else caller.txn
+    execution.catalog, execution.draft = root.catalog, root.draft
+    execution.holds_catalog = execution.is_alone = execution.has_locked = False
+    execution.forget_statement()
+    return execution
+
+
+def _check_unused(caller: Execution, before: Catalog, after: Catalog, statement: ParsedStatement) -> None:
+    """Refuse a schema change of a table that a running statement reads or writes, because its plan has the old structure."""
+    for table_id in sorted({table_id for execution in caller.outwards() for table_id in execution.tables}):
+        old, new = before.table_by_id(table_id), after.table_by_id(table_id)
+        if old is not None and (new is None or (old.columns, old.primary, old.indexes) != (new.columns, new.primary, new.indexes)):
+            what = (catalog_change(statement) or "change").replace("TRUNCATE TABLE", "TRUNCATE")
+            raise TableInUseError(f'cannot {what} "{old.name}" because it is being used by active queries in this session')

@@ -1,0 +1,425 @@
+"""Gives each bound statement its plan, once for a version of the catalogue.
+
+Invariants:
+- A plan from the cache equals the plan that the wanted version of the catalogue would give.
+- Schema changes are not cached, because they rarely repeat.
+
+Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`dsdb.sql.bind.statements`).
+"""
+
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from copy import copy
+from functools import partial
+from typing import Any, assert_never
+from weakref import WeakSet
+
+import msgspec
+
+from dsdb.sql.admin.analyze import AnalyzePlan
+from dsdb.sql.admin.checkpoint import CheckpointPlan
+from dsdb.sql.admin.cluster_commands import ClusterCommandPlan, ConfigurePlan
+from dsdb.sql.admin.feed_commands import FeedPlan
+from dsdb.sql.admin.range_bounds import SplitPlan
+from dsdb.sql.admin.schedules import SchedulePlan
+from dsdb.sql.admin.show import ShowPlan
+from dsdb.sql.admin.subscription_commands import SubscriptionPlan
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.effects import catalog_change
+from dsdb.sql.bind.context.session import names_of
+from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
+from dsdb.sql.bind.definitions.indexes import CreateIndex
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats, text_parser
+from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
+from dsdb.sql.bind.statements.procedure_call import ProcedureCall
+from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
+from dsdb.sql.bind.statements.table_modes import table_modes
+from dsdb.sql.bind.statements.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.dependencies import RecordingCatalog
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.catalog.rights import acting_role
+from dsdb.sql.ddl.schema.alter.actions import plan_alter
+from dsdb.sql.ddl.schema.alter.comments import plan_comment
+from dsdb.sql.ddl.schema.alter.indexes import DropIndexPlan, ReindexPlan, plan_create_index
+from dsdb.sql.ddl.schema.backups import BackupPlan
+from dsdb.sql.ddl.schema.objects.new_tables import plan_create_table
+from dsdb.sql.ddl.schema.objects.sequences import AlterSequencePlan, plan_create_sequence
+from dsdb.sql.ddl.schema.objects.statements import PLANNERS, plan_object
+from dsdb.sql.ddl.schema.objects.views import RefreshPlan, plan_create_view
+from dsdb.sql.ddl.schema.partitions.following import with_following
+from dsdb.sql.ddl.schema.partitions.membership import AlterPartitionsPlan, CreatePartitionPlan
+from dsdb.sql.ddl.schema.roles.policies import plan_policy
+from dsdb.sql.ddl.schema.roles.statements import plan_role
+from dsdb.sql.errors import (
+    FeatureNotSupportedError,
+    IndeterminateTypeError,
+    UndefinedParameterError,
+)
+from dsdb.sql.execute.plans.copy_from import CopyPlan, UpsertPlan
+from dsdb.sql.execute.plans.cursor_statements import ClosePlan, DeclarePlan, FetchPlan
+from dsdb.sql.execute.plans.explain import ExplainPlan
+from dsdb.sql.execute.plans.import_parts import ImportPlan
+from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.execute.plans.replicated_changes import StepPlan
+from dsdb.sql.execute.plans.write_plan import WritePlan
+from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
+from dsdb.sql.large_objects.statements import DropRolePlan, LargeObjectPlan, OwnedPlan
+from dsdb.sql.parse.admin.analyze import AnalyzeStatement
+from dsdb.sql.parse.admin.checkpoint import CheckpointStatement
+from dsdb.sql.parse.admin.cluster import ClusterStatement
+from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
+from dsdb.sql.parse.admin.show import ShowStatement
+from dsdb.sql.parse.commands import Command, ObjectStatement, SessionCommand
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.rights.grants import OwnedStatement, RightsStatement
+from dsdb.sql.parse.rights.policies import PolicyStatement
+from dsdb.sql.parse.rights.roles import DropRoleStatement, RoleStatement
+from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
+from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.large_objects import LargeObjectStatement
+from dsdb.sql.parse.schema.objects import CommentStatement, Definition
+from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
+from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.session.calls import DeallocateStatement, DoStatement
+from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
+from dsdb.sql.parse.session.notifications import ChannelStatement
+from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement
+from dsdb.sql.parse.session.transactions import LockStatement, SetConstraints
+from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
+from dsdb.sql.parse.transfer.changefeeds import FeedStatement
+from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
+from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
+from dsdb.sql.resources.memory_budget import hold_items
+from dsdb.sql.resources.sized_cache import SizedCache
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
+from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.session.context.notifications import ChannelPlan
+from dsdb.sql.session.context.services import Plan
+from dsdb.sql.session.context.session_roles import follow_roles
+from dsdb.sql.session.context.setting_changes import SetPlan
+from dsdb.sql.session.context.table_locks import LockPlan
+from dsdb.sql.session.locks.lock_rows import table_lock
+from dsdb.sql.session.state.result import Parameter, type_of_parameter
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.describe import describe_statement
+from dsdb.sql.statements.discard import DiscardPlan
+from dsdb.sql.statements.plan_cache import CachedPlan
+from dsdb.sql.statements.prepare import DeallocatePlan, PreparePlan
+from dsdb.sql.statements.scripts import parse_script
+from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
+from dsdb.sql.text.plurals import counted
+from dsdb.sql.types.long_arrays import parse_long_array
+from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.styles.formats import Formats
+from dsdb.storage.datum import Datum
+
+PLANS_MAX = 2_048
+PLANS_BYTES_MAX = 64 << 20
+SCALE_BYTES, SCALE_MAX = 512 << 20, 16
+"""These limits apply once for each SCALE_BYTES of column cache.  A schema for each tenant multiplies an application's plans."""
+COLUMN_BYTES = 1_000
+"""Estimated memory of a plan for each column of its tables."""
+
+_UNKNOWN = TypeName.UNKNOWN
+
+_Description = tuple[PreparedStatement, RecordingCatalog]
+"""A description, and the look-ups that it rests on."""
+
+
+class StatementPlanner:
+    """Parses and plans the statements of a node's sessions."""
+
+    def __init__(self, cache_bytes: int = 0) -> None:
+        """cache_bytes: of the node's column cache, as a measure of its memory."""
+        scale = min(max(round(cache_bytes / SCALE_BYTES), 1), SCALE_MAX)
+        self._texts = TextCache(scale)
+        self._plans = SizedCache[CachedPlan](bytes_max=scale * PLANS_BYTES_MAX, entries_max=scale * PLANS_MAX)
+        self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
+        """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
+        self._descriptions = SizedCache[_Description](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
+        """Of queries and writes.  Some drivers ask for it before each run."""
+        self.needing_blocks: WeakSet[Plan] = WeakSet()
+        """Plans whose functions have needed a transaction block.  Their next runs begin one at once."""
+
+    def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
+        """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
+        return self._texts.get(text) or self._texts.keep(text, parse_text(text))
+
+    async def prepare_in_thread(self, text: str) -> Sequence[ParsedStatement]:
+        """Do the same as `prepare`, but parse a long text in a worker thread, and a script statement by statement."""
+        if len(text) > SCANNED_CHARS_MAX:
+            return await parse_script(text, self._texts.get, self._parse)
+        return self._texts.get(text) or await self._parse(text)
+
+    async def _parse(self, text: str) -> tuple[ParsedStatement, ...]:
+        return self._texts.keep(text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text))
+
+    async def plan_in_thread(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+    ) -> CachedPlan:
+        """Plan a statement that has no `known_plan`, a long text in a worker thread.  Raises SqlErrors about the statement."""
+        parsed = statement.text if statement.literals is None else statement.literals.source
+        if len(parsed) <= SYNCHRONOUS_CHARS_MAX:
+            return self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
+        return self._store_plan(statement, *await run_in_thread(_keyed_plan, session, statement, parameters, catalog))
+
+    def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
+        """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
+        cached = self.known_plan(session, statement, parameters, catalog)
+        return cached or self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
+
+    def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
+        """Return the types of a statement's parameters, and the columns of its result.  Raises SqlErrors about the statement.
+
+        types: of the first parameters, UNKNOWN for those that the context decides.
+        """
+        follow_roles(session, statement, catalog)
+        count = statement.parameters
+        if len(types) > count:
+            raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
+        declared = [*types, *[UNKNOWN] * (count - len(types))]
+        key: object = (statement.text, statement.start, *declared, _context_of(session, statement, ()))
+        size = TREE_BYTES_PER_CHAR * len(statement.text)
+        if statement.literals is not None:
+            # Texts that share a plan share its description.
+            shared = self.plan(session, statement, [Parameter(type_, None) for type_ in declared], catalog)
+            key, size = shared.plan, shared.size
+        found, recording = self._descriptions.get(key) or (None, None)
+        if found is None or recording is None or not (recording.version == catalog.version or recording.is_unchanged_in(catalog)):
+            recording = RecordingCatalog(catalog)
+            with in_formats(formats_of(session.settings)):
+                found = describe_statement(exact(statement), session, StatementBinder(recording, session, declared, count))
+            if statement.row_tree is not None and is_cached(statement) and catalog.version >= 0:
+                recording.release_others()
+                self._descriptions.keep(key, (found, recording), size)
+        # A session tells its prepared statements apart by identity.
+        return msgspec.structs.replace(found, statement=statement)
+
+    def known_plan(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+    ) -> CachedPlan | None:
+        """Return the cached plan of a statement, if there is one.  Raises InvalidAuthorizationError."""
+        if session.settings.roles_version != catalog.version:
+            follow_roles(session, statement, catalog)
+        context = _context_of(session, statement, parameters)
+        shared = statement.literals and shared_plan(statement.literals, lambda key: self._cached_plan((key, context), catalog))
+        return shared or self._cached_plan((statement.key or statement.text, context), catalog)
+
+    def _cached_plan(self, key: object, catalog: Catalog) -> CachedPlan | None:
+        plans = self._plans if catalog.version >= 0 else self._draft_plans
+        cached = plans.get(key) or self._plans.get(key)
+        if cached is None or cached.version == catalog.version:
+            return cached
+        if not cached.dependencies.is_unchanged_in(catalog):
+            return None
+        cached = msgspec.structs.replace(cached, version=catalog.version)
+        plans.keep(key, cached, cached.size)
+        return cached
+
+    def _store_plan(self, statement: ParsedStatement, key: object, made: CachedPlan) -> CachedPlan:
+        if is_cached(statement):
+            # Other sessions cannot use plans for the draft of an open transaction (version < 0).
+            (self._plans if made.version >= 0 else self._draft_plans).keep(key, made, made.size)
+        return made
+
+
+def _context_of(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> object:
+    """Return what a plan depends on besides its statement and the catalogue."""
+    types = map(type_of_parameter, parameters)
+    if type(statement.tree) is SetStatement:
+        # Otherwise a session that switches between schemas would fill the cache with a plan for each pair of them.
+        return (session.database, session.user, session.settings["role"], *types)
+    settings, is_seeded = session.settings.of_plans, session.random_values is not None
+    return (session.database, session.user, session.temporary.number, settings, is_seeded, session.inputs.shape, *types)
+
+
+def _keyed_plan(
+    session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+) -> tuple[object, CachedPlan]:
+    """Plan a statement.  Return its key in the cache, and the plan."""
+    context, plan = _context_of(session, statement, parameters), partial(_make_plan, session, parameters=parameters, catalog=catalog)
+    key, made = (None, plan(statement)) if statement.literals is None else make_shared_plan(statement, statement.literals, plan)
+    return (key or statement.key or statement.text, context), made
+
+
+def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
+    if len(parameters) != statement.parameters:
+        raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
+    types = tuple([parameter.type for parameter in parameters])
+    recording = RecordingCatalog(catalog)
+    acting_role(recording, session.user)  # a user without a role is refused once there are roles
+    # Many plans keep their binder and bind parts later, perhaps for another session.  By then this one may have another role or zone.
+    is_shared = is_cached(statement)
+    session = copy(session) if is_shared else session
+    binder = StatementBinder(recording, session, types, statement.parameters)
+    with binder.formats():
+        bound = bind_statement(statement, binder)
+        plan = _plan_statement(bound, binder, session)
+    if statement.literals is not None and not isinstance(plan, QueryPlan):
+        raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
+    converters = parameter_converters(types, binder)
+    modes = table_modes(bound, recording.named_tables, names_of(catalog, session))
+    plan = with_following(plan, bound, [table for table, mode in modes if mode > LockMode.ROW_EXCLUSIVE], binder)
+    # Schema changes are not cached, and look up most of their names only when they run.
+    if is_shared:
+        session.forget_statement()
+        recording.release_others()
+    tables, is_long = recording.named_tables, len(statement.text) > SCANNED_CHARS_MAX
+    locks = {table_lock(table, mode, is_implicit=True): None for table, mode in modes}
+    return CachedPlan(
+        version=catalog.version,
+        plan=plan,
+        dependencies=recording,
+        tables={table.table_id for table in tables},
+        locks=locks,
+        changed=() if catalog_change(statement) is None else [lock for lock in locks if lock.mode > LockMode.ROW_EXCLUSIVE],
+        converters=converters,
+        zone=session.settings.formats.zone,
+        converts=any(convert is not None for convert in converters),
+        size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
+        is_long=is_long,
+    )
+
+
+def parameter_converters(declared: Sequence[SqlType], binder: StatementBinder) -> tuple[Callable[[Any], Datum] | None, ...]:
+    """Return a converter for each parameter: text of a type that the context decided is parsed as that type."""
+    converters: list[Callable[[Any], Datum] | None] = []
+    for given, decided in zip(declared, binder.parameter_types.types(len(declared))):
+        if given.name is not _UNKNOWN:
+            converters.append(None)
+        else:
+            converters.append(_text_parser(TEXT if decided.name is _UNKNOWN else decided, formats_of(binder.session.settings)))
+    return tuple(converters)
+
+
+def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
+    with in_formats(formats):
+        parse, is_array = text_parser(type_), type_.is_array
+
+    def read(value: Any) -> Datum:
+        if not isinstance(value, str):
+            raise IndeterminateTypeError(f"a parameter without a type must be text, not {type(value).__name__}")
+        if not is_array:
+            return parse(value)
+        with closing(hold_items(value.count(","))):
+            return parse_long_array(value, type_) or parse(value)
+
+    return read
+
+
+def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: SessionState) -> Plan:
+    match bound:
+        case WholeQuery():
+            return WritePlan(bound) if bound.effects.writes else QueryPlan(bound)
+        case CreateTable() if bound.partition is not None:
+            return CreatePartitionPlan(bound, binder)
+        case AlterPartitions():
+            return AlterPartitionsPlan(bound, binder)
+        case CreateTable() | CreateInvalidTable():
+            return plan_create_table(bound, binder)
+        case CreateIndex():
+            return plan_create_index(bound, binder)
+        case Explain():
+            return ExplainPlan(_plan_statement(bound.statement, binder, session), bound.options, bound.text)
+        case Declare():
+            return DeclarePlan(bound.options, _plan_statement(bound.query, binder, session), bound.text)
+        case ProcedureCall():
+            return CallPlan(bound)
+        case Prepare():
+            return PreparePlan(bound)
+        case _:
+            return _plan_command(bound, binder, session)
+
+
+def _plan_command(command: Command, binder: StatementBinder, session: SessionState) -> Plan:
+    match command:
+        case Definition():
+            return PLANNERS[type(command)](command, binder)
+        case ChannelStatement():
+            return ChannelPlan(command)
+        case DoStatement():
+            return DoPlan(command, binder)
+        case SetConstraints():
+            return SetConstraintsPlan(command)
+        case _ if isinstance(command, FeedStatement):
+            return FeedPlan(command, binder)
+        case _ if isinstance(command, ClusterStatement):
+            return ClusterCommandPlan(command, binder)
+        case _ if isinstance(command, ScheduleStatement):
+            return SchedulePlan(command, binder)
+        case _ if isinstance(command, BackupCommand):
+            return BackupPlan(command)
+        case SubscriptionStatement() | ReplicationStep():
+            return StepPlan(command, binder) if isinstance(command, ReplicationStep) else SubscriptionPlan(command)
+        case LockStatement():
+            return LockPlan(command, binder)
+        case CopyStatement():
+            return (UpsertPlan if command.is_upsert else CopyPlan)(command, binder, session.inputs.stream)
+        case AlterStatement():
+            return plan_alter(command, binder)
+        case DropIndexStatement():
+            return DropIndexPlan(command, binder)
+        case ReindexStatement():
+            return ReindexPlan(command, binder)
+        case CommentStatement():
+            return plan_comment(command, binder)
+        case AnalyzeStatement():
+            return AnalyzePlan(command, binder)
+        case CheckpointStatement():
+            return CheckpointPlan()
+        case ImportStatement():
+            return ImportPlan(command, binder)
+        case SplitAtStatement():
+            return SplitPlan(command, binder)
+        case ConfigureStatement():
+            return ConfigurePlan(command, binder)
+        case CreateSequenceStatement():
+            return plan_create_sequence(command, binder)
+        case AlterSequenceStatement():
+            return AlterSequencePlan(command, binder)
+        case CreateViewStatement():
+            return plan_create_view(command, binder)
+        case RefreshStatement():
+            return RefreshPlan(command, binder)
+        case _ if isinstance(command, ObjectStatement):
+            return plan_object(command, binder)
+        case _ if isinstance(command, RoleStatement | RightsStatement | LargeObjectStatement):
+            return _plan_rights(command)
+        case _ if isinstance(command, PolicyStatement):
+            return plan_policy(command, binder)
+        case _:
+            return _plan_of_session(command, binder)
+
+
+def _plan_rights(command: RoleStatement | RightsStatement | LargeObjectStatement) -> Plan:
+    """Plan a statement about roles and their rights, which the catalogue and the rows of large objects have."""
+    match command:
+        case OwnedStatement():
+            return OwnedPlan(command, plan_role(command))
+        case DropRoleStatement():
+            return DropRolePlan(command, plan_role(command))
+        case _ if isinstance(command, LargeObjectStatement):
+            return LargeObjectPlan(command)
+        case _:
+            return plan_role(command)
+
+
+def _plan_of_session(command: SessionCommand, binder: StatementBinder) -> Plan:
+    """Plan a statement that concerns the session alone."""
+    match command:
+        case ShowStatement():
+            return ShowPlan(command, binder)
+        case SetStatement():
+            return SetPlan(command)
+        case DiscardStatement():
+            return DiscardPlan(command)
+        case DeallocateStatement():
+            return DeallocatePlan(command)
+        case FetchStatement():
+            return FetchPlan(command)
+        case CloseStatement():
+            return ClosePlan(command)
+        case _:
+            assert_never(command)

@@ -1,0 +1,337 @@
+"""Replays a transaction after a conflict: runs its statements again at a new timestamp, and goes on if the client would see the same.
+
+    statement ─▶ `attempt` ─▶ journal
+    conflict  ─▶ `replay`: new attempt ▸ each step of the journal ─┬─ all outcomes are the same    the transaction goes on with this attempt
+                                                                   ├─ another conflict             again, REPLAYS_MAX times in all
+                                                                   └─ one differs                  the old attempt is back: 40001
+
+A replay repeats only the work on rows.  Settings, prepared statements, cursors and all else of the session stay as they are, and each
+statement runs with the settings that it had.
+
+Invariants (rules 39 and 40):
+- Only an attempt that certainly has not committed is replayed.
+- A replay may use a later catalogue, unless a table was replaced or converted in it (`can_repeat`).
+- Each call with an effect is made once (`call_record`).  A replay adds nothing to the audit log or to statistics.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from copy import copy
+
+import trio
+from msgspec.structs import replace
+
+from dsdb.sql.admin.show import ShowPlan
+from dsdb.sql.bind.context.effects import catalog_change
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.compatibility import can_repeat
+from dsdb.sql.catalog.draft import OutdatedTableError
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.plans.cursor_statements import DECLARE_TAG, DeclarePlan
+from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
+from dsdb.sql.functions.call_record import RUNNING_CALLS, OtherCallsError
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.transactions import Verb
+from dsdb.sql.ports.transactions import (
+    ConcurrentUpdateError,
+    DeadlineExceededError,
+    DeadlockError,
+    Isolation,
+    PortError,
+    RowTakenError,
+    StatementRetryError,
+    TransactionLateError,
+    TransactionRetryError,
+)
+from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.session.context.notifications import ChannelPlan
+from dsdb.sql.session.context.port_failures import FencedTableError
+from dsdb.sql.session.context.services import Plan, Services
+from dsdb.sql.session.state.client_inputs import NO_INPUTS
+from dsdb.sql.session.state.conflicts import ReplayCounters
+from dsdb.sql.session.state.journal import Mark, Ran, StreamRecorder, failure_of
+from dsdb.sql.session.state.open_cursors import OpenCursors
+from dsdb.sql.session.state.open_transaction import OpenTransaction
+from dsdb.sql.session.state.result import Notice, Parameter, Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.session.state.trigger_queue import DeferredQueue
+from dsdb.sql.session.state.waiting_batches import WaitingBatches
+from dsdb.sql.statements.prepare import PreparePlan
+from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
+from dsdb.sql.statements.transactions.outcomes import is_same
+from dsdb.storage.errors import CorruptionError
+
+REPLAYS_MAX = 32
+"""Replays of one transaction; then the client gets 40001."""
+REPLAY_SECONDS_MAX = 20.0
+"""Time of a transaction's replays and their failed commits, after which no further one begins."""
+RETRY_SECONDS_MAX = 8.0
+"""Time lost to blocking transactions that could not be aborted, after which nothing is repeated.  Waits for locks do not count."""
+PAUSE_SECONDS = 0.005
+"""Back-off for each earlier replay, unless the transaction holds locks."""
+
+CONFLICTS = (TransactionRetryError, DeadlineExceededError, FencedTableError, OutdatedTableError)
+_REPLAYED = (QueryPlan, CallPlan, DoPlan, DeclarePlan, SetConstraintsPlan, ShowPlan, ChannelPlan)
+"""Plans whose only effects are writes of the transaction and recorded calls."""
+_OF_CHANCE = ("08", "40", "53", "55P03", "57", "58")
+"""Beginnings of the SQLSTATEs that tell the client nothing about rows, such as that of a timeout."""
+
+
+class Replayer:
+    """Records and replays the transactions of a node's sessions."""
+
+    def __init__(self, services: Services, attempts: BlockAttempts) -> None:
+        self._services = services
+        self._attempt = attempts.attempt
+
+    # Recording.
+
+    async def attempt(
+        self,
+        session: SessionState,
+        transaction: OpenTransaction,
+        catalog: Catalog,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+    ) -> Result:
+        """Run a client's statement once, and record its outcome."""
+        calls, settings, cursors = transaction.calls, session.settings, session.cursors.opened
+        sequences, had_draft = session.sequence_values.copy(), transaction.draft is not None
+        step = Ran(statement, parameters, settings, transaction.constraint_modes, sequences, session.last_sequence, calls)
+        step.query_text = session.query_text
+        RUNNING_CALLS.set(calls)
+        try:
+            plan, result = await self._attempt(session, transaction, catalog, statement, parameters)
+        except CONFLICTS:
+            # The statement may run again, and must not find its own schema changes then.  With an earlier draft nothing is replayed.
+            transaction.draft = transaction.draft if had_draft else None
+            session.locks.undo_attempt()
+            session.restore_settings(settings)
+            session.sequence_values, session.last_sequence = sequences, step.last_sequence
+            await session.cursors.close_after(cursors)
+            raise
+        except SqlError as error:
+            _record_failure(session, transaction, step, error)
+            raise
+        finally:
+            step.began = session.statement_began
+            RUNNING_CALLS.set(None)
+        if transaction.draft is not None:
+            transaction.journal.close()
+        elif transaction.journal.is_open and _uses_attempt(plan, transaction):
+            _record(session, transaction, step, plan, _shown(session, result, cursors))
+        return result
+
+    # Replaying.
+
+    async def replay(
+        self, session: SessionState, transaction: OpenTransaction, conflict: Exception, began: float, *, is_commit: bool = False
+    ) -> bool:
+        """Give a transaction a new attempt that has done all that the client has seen of the old one.  Return whether that succeeded.
+
+        conflict: has ended a statement or a commit that began at `began`.  Without success, and after a cancellation, the transaction has
+        its old attempt.  That can go on from a savepoint.
+        """
+        journal, transaction.differing = transaction.journal, None
+        # The renewal of a lease is no conflict worth counting.
+        counters = self._services.replays if isinstance(conflict, TransactionRetryError | OutdatedTableError) else ReplayCounters()
+        # A flushed attempt must be given up first, so it could not go on from a savepoint afterwards.
+        is_needed = transaction.txn.has_flushed and bool(transaction.savepoints) and not is_commit
+        if not journal.is_open or session.inputs.is_spent or is_needed:
+            counters.impossible += 1
+            return False
+        if is_commit and journal.replays:
+            journal.replayed_s += self._services.clock() - began
+        old, is_done, has_newer_locks = copy(transaction), False, session.locks.is_newer_than_reads
+        try:
+            while not is_done and await self._begin_attempt(transaction, conflict, began):
+                began = self._services.clock()
+                try:
+                    is_done = await self._repeat(session, transaction) and _has_same_tables(old, transaction)
+                except CONFLICTS as error:
+                    conflict = error
+                    continue
+                finally:
+                    journal.replayed_s += self._services.clock() - began
+                break
+        finally:
+            if not is_done and transaction.txn is not old.txn:
+                transaction.txn.pass_locks(old.txn)
+                transaction.txn.give_up()
+                transaction.take_attempt_of(old)
+                session.locks.is_newer_than_reads |= has_newer_locks
+        counters.succeeded += is_done
+        counters.differed += transaction.differing is not None
+        counters.impossible += not is_done and transaction.differing is None
+        return is_done
+
+    async def _begin_attempt(self, transaction: OpenTransaction, conflict: Exception, began: float) -> bool:
+        """Replace the transaction's attempt, and wait until the next one has a chance.  Return False if there must be none."""
+        services, journal, old = self._services, transaction.journal, transaction.txn
+        if not isinstance(conflict, CONFLICTS) or _is_for_client(conflict, transaction):
+            return False
+        journal.spent_s += services.clock() - began if isinstance(conflict, TransactionLateError) else 0.0
+        if journal.replays >= REPLAYS_MAX or journal.replayed_s >= REPLAY_SECONDS_MAX or journal.spent_s >= RETRY_SECONDS_MAX:
+            return False
+        transaction.txn = services.begin(start_ts=old.start_ts, spent_s=journal.spent_s)
+        transaction.txn.isolation = old.isolation
+        transaction.catalog, transaction.used, transaction.written, transaction.deferred = None, set(), set(), DeferredQueue()
+        # Others may be waiting for its locks before they end the conflict.
+        has_locks = old.pass_locks(None if isinstance(conflict, FencedTableError | DeadlockError) else transaction.txn)
+        if isinstance(conflict, FencedTableError):
+            await services.catalogs.wait_unfenced(conflict.table_id)
+            return True
+        if isinstance(conflict, DeadlineExceededError):
+            await services.catalogs.renew()
+        else:
+            await trio.sleep(0 if has_locks else PAUSE_SECONDS * journal.replays)
+        journal.replays += 1
+        return True
+
+    async def _repeat(self, session: SessionState, transaction: OpenTransaction) -> bool:
+        """Repeat all steps in the transaction's attempt.  Return whether all outcomes are the same.  Raises CONFLICTS."""
+        marks: list[int] = []
+        with _state_kept(session, transaction):
+            for step in transaction.journal.steps:
+                if isinstance(step, Ran):
+                    if not await self._repeat_statement(session, transaction, step):
+                        transaction.differing = step.statement.text
+                        return False
+                    await trio.lowlevel.checkpoint()
+                else:
+                    _repeat_mark(step, transaction, marks)
+        transaction.savepoints = [replace(savepoint, mark=mark) for savepoint, mark in zip(transaction.savepoints, marks, strict=True)]
+        return True
+
+    async def _repeat_statement(self, session: SessionState, transaction: OpenTransaction, step: Ran) -> bool:
+        session.restore_settings(step.settings)
+        session.sequence_values, session.last_sequence = dict(step.sequence_values), step.last_sequence
+        transaction.constraint_modes, session.query_text, session.statement_began = step.constraint_modes, step.query_text, step.began
+        calls = transaction.calls = step.calls.for_replay()
+        RUNNING_CALLS.set(calls)
+        mark = transaction.txn.savepoint(is_kept=False)
+        try:
+            is_equal = await is_same(await self._run_all(session, transaction, step), step.outcome)
+        except CONFLICTS:
+            raise
+        except SqlError as error:
+            transaction.txn.rollback_to(mark)
+            is_equal = failure_of(error) == step.outcome.failure and not step.outcome.batches
+        except (PortError, CorruptionError, OtherCallsError):
+            return False
+        finally:
+            with trio.CancelScope(shield=True):
+                await session.cursors.close_all()
+        return is_equal and not calls.has_unused_effects()
+
+    async def _run_all(self, session: SessionState, transaction: OpenTransaction, step: Ran) -> Result:
+        """Run a statement for all its lists of parameters.  Return what the client would get."""
+        catalogs, parameters, left, changed = self._services.catalogs, step.parameters, step.next_runs, 0
+        notices: tuple[Notice, ...] = ()
+        while True:
+            session.next_runs, cursors = left, session.cursors.opened
+            catalog = transaction.catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+            _, result = await self._attempt(session, transaction, catalog, step.statement, parameters)
+            if not step.next_runs:
+                return _shown(session, result, cursors)
+            notices += result.notices
+            changed, left = changed + (result.row_count or 0), left[result.runs - 1 :]
+            if not left:
+                return Result(result.tag, row_count=changed, notices=notices)
+            parameters, left = [Parameter(first.type, value) for first, value in zip(step.parameters, left[0])], left[1:]
+
+
+def _is_for_client(conflict: Exception, transaction: OpenTransaction) -> bool:
+    """Tell whether the client gets an error for a conflict: one that PostgreSQL would report too, or one that its locks rule out there."""
+    if isinstance(conflict, RowTakenError):
+        return True
+    if isinstance(conflict, DeadlockError):
+        return bool(transaction.is_postgres_mode)
+    return isinstance(conflict, ConcurrentUpdateError | StatementRetryError) and transaction.journal.has_statements
+
+
+def _has_same_tables(old: OpenTransaction, replayed: OpenTransaction) -> bool:
+    """Tell whether the tables of a transaction's old attempt mean the same in the catalogue of its replay."""
+    base, present = old.catalog, replayed.catalog
+    if base is None or present is None:
+        return True
+    pairs = [(base.table_by_id(table_id), present.table_by_id(table_id)) for table_id in old.used]
+    return all(used is None or (now is not None and can_repeat(used, now)) for used, now in pairs)
+
+
+def _uses_attempt(plan: Plan, transaction: OpenTransaction) -> bool:
+    """Tell whether a statement may have read rows, or left something for the commit."""
+    if plan.is_reading or plan.is_writing:
+        return type(plan) is not PreparePlan
+    if transaction.txn.channel_commands is None:
+        return False
+    return isinstance(plan, ChannelPlan | DeclarePlan) or (isinstance(plan, QueryPlan) and plan.has_effects)
+
+
+def _shown(session: SessionState, result: Result, cursors: int) -> Result:
+    """Return a statement's result, or the rows of the cursor that it has opened.  cursors: opened before."""
+    if session.cursors.opened == cursors or result.tag != DECLARE_TAG:
+        return result
+    _, cursor = session.cursors.named()[-1]
+    return Result(result.tag, columns=cursor.columns, batches=cursor.batches, notices=result.notices)
+
+
+def _record(session: SessionState, transaction: OpenTransaction, step: Ran, plan: Plan, result: Result) -> None:
+    journal, outcome, batches = transaction.journal, step.outcome, result.batches
+    # A cursor with locks or calls has batches of its own kind, which use the attempt at each FETCH.
+    is_unfinished = result.rest is not None or (batches is not None and type(batches) is not WaitingBatches)
+    if not isinstance(plan, _REPLAYED) or session.inputs.shape or is_unfinished:
+        journal.close()
+        return
+    is_plain_read = isinstance(plan, QueryPlan) and not plan.has_effects
+    if is_plain_read and transaction.txn.isolation is Isolation.READ_COMMITTED and not journal.has_statements:
+        return  # it has a snapshot of its own, and cannot rely on a lock of the transaction
+    outcome.columns, outcome.row_count, outcome.notices = result.columns, result.row_count, result.notices
+    if result.rows is not None:
+        outcome.rows = tuple(result.rows)
+    elif isinstance(batches, WaitingBatches):
+        batches.watcher = StreamRecorder(journal, outcome)
+    else:
+        step.next_runs = session.next_runs[: result.runs - 1]
+    journal.add(step)
+
+
+def _record_failure(session: SessionState, transaction: OpenTransaction, step: Ran, error: SqlError) -> None:
+    if not transaction.savepoints or error.sqlstate.startswith(_OF_CHANCE):
+        return
+    if step.statement.row_tree is not None and catalog_change(step.statement) is None and not session.inputs.shape:
+        step.outcome.failure = failure_of(error)
+        transaction.journal.add(step)
+    else:
+        transaction.journal.close()
+
+
+def _repeat_mark(step: Mark, transaction: OpenTransaction, marks: list[int]) -> None:
+    if step.verb is Verb.SAVEPOINT:
+        marks.append(transaction.txn.savepoint())
+    elif step.verb is Verb.RELEASE:
+        transaction.txn.release(marks[step.position])
+        del marks[step.position :]
+    else:
+        transaction.txn.rollback_to(marks[step.position])
+        if transaction.txn.isolation is not Isolation.SERIALIZABLE:
+            transaction.txn.unlock_after(marks[step.position])
+        del marks[step.position + 1 :]
+
+
+@contextmanager
+def _state_kept(session: SessionState, transaction: OpenTransaction) -> Iterator[None]:
+    """Restore all that replayed statements change, apart from the attempt."""
+    settings, query_text = session.settings, session.query_text
+    of_session = session.sequence_values, session.last_sequence, session.cursors, session.inputs, session.next_runs
+    of_transaction = transaction.constraint_modes, transaction.read_only, transaction.calls
+    session.cursors, session.inputs = OpenCursors(), NO_INPUTS
+    try:
+        yield
+    finally:
+        RUNNING_CALLS.set(None)
+        session.restore_settings(settings)
+        session.query_text = query_text
+        session.sequence_values, session.last_sequence, session.cursors, session.inputs, session.next_runs = of_session
+        transaction.constraint_modes, transaction.read_only, transaction.calls = of_transaction

@@ -1,0 +1,559 @@
+"""The session's transaction: BEGIN, COMMIT, savepoints, and the statements between.
+
+    BEGIN ─▶ OpenTransaction ─▶ statement: same transaction, same catalogue ─┬─▶ COMMIT, under the present lease of the catalogue
+                                                                             └─ error ─▶ failed: 25P02 until ROLLBACK, ROLLBACK TO
+
+Only the first statement holds the catalogue: its lease then covers the read timestamp of the whole transaction.  COMMIT uses the present
+catalogue, and has a conflict if a table that the transaction used has changed in it.  So an open transaction delays no schema change, and
+fails only by one of its own tables.  The transaction's own schema changes are a draft (`catalog.draft`) until its COMMIT.
+
+Invariants:
+- All statements of a transaction read at one timestamp, see the writes of earlier ones, and use one version of the catalogue, with the
+  changes of earlier ones, but with the present rights.  READ COMMITTED renews both for each statement (`statement_snapshots`).
+- The writes of a failed statement are dropped.
+- After a conflict, the transaction goes on only if a replay shows the client the same as before (`replay`).
+- After a COMMIT that raised an error, no transaction is open.
+
+Not here: CREATE and DROP DATABASE, and splits of ranges, which cannot be part of a transaction.
+"""
+
+from collections.abc import Sequence
+
+import trio
+
+from dsdb.sql.bind.context.effects import catalog_change, check_reads_only, is_always_serializable, must_be_alone
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.draft import CatalogDraft, OutdatedTableError, check_used
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.errors import (
+    ActiveTransactionError,
+    CannotConnectNowError,
+    FailedTransactionError,
+    FeatureNotSupportedError,
+    InvalidParameterError,
+    NoActiveTransactionError,
+    SerializationError,
+    SqlError,
+    UnknownOutcomeError,
+)
+from dsdb.sql.functions.call_record import CallRecord
+from dsdb.sql.parse.admin.show import ShowStatement
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
+from dsdb.sql.parse.session.settings import SetStatement
+from dsdb.sql.parse.session.transactions import SetConstraints, TransactionStatement, Verb
+from dsdb.sql.ports.cluster import ImportEnd
+from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
+from dsdb.sql.ports.transactions import (
+    AmbiguousCommitError,
+    DeadlineExceededError,
+    DeadlockError,
+    PortError,
+    WriteBlockedError,
+)
+from dsdb.sql.session.context.as_of import past_timestamp
+from dsdb.sql.session.context.counts import report_committed
+from dsdb.sql.session.context.exported_snapshots import import_snapshot
+from dsdb.sql.session.context.port_failures import (
+    RETRY_HINT,
+    DeadlockDetectedError,
+    FencedTableError,
+    fenced_table,
+    to_sql_error,
+)
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.table_locks import take_implicit
+from dsdb.sql.session.state.client_inputs import NO_INPUTS
+from dsdb.sql.session.state.journal import Journal
+from dsdb.sql.session.state.open_transaction import OpenTransaction, TransactionJob
+from dsdb.sql.session.state.result import Notice, Parameter, Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
+from dsdb.sql.statements.transactions.closed_tables import closed_tables
+from dsdb.sql.statements.transactions.conflict_errors import error_of_block
+from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
+from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
+from dsdb.sql.statements.transactions.own_commit import OwnCommit
+from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS, Replayer
+from dsdb.sql.statements.transactions.special_statements import begins_dump, commits_itself, is_about_settings, refuse_change
+from dsdb.storage.errors import CorruptionError
+from dsdb.storage.timestamp import Timestamp
+
+ALONE_ATTEMPTS_MAX = 20
+"""Transactions of a statement that needs a block of its own; then the client gets 40001."""
+
+_CHECK_CONSTRAINTS = ParsedStatement(text="COMMIT", tree=SetConstraints(names=(), is_deferred=False, is_commit=True))
+_IN_PROGRESS = Notice("there is already a transaction in progress", ActiveTransactionError.sqlstate, "WARNING")
+_NOT_IN_PROGRESS = Notice("there is no transaction in progress", NoActiveTransactionError.sqlstate, "WARNING")
+_NOT_IN_BLOCK = Notice("SET TRANSACTION can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
+
+
+class SessionTransactions:
+    """Runs the statements of a node's sessions that begin, end, or belong to transactions."""
+
+    def __init__(self, services: Services, planner: StatementPlanner) -> None:
+        self._services = services
+        self._attempter = BlockAttempts(services, planner)
+        self._replayer = Replayer(services, self._attempter)
+
+    async def run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result | None:
+        """Run a statement that controls, begins, or belongs to the session's transaction; None if it must run in one of its own.
+
+        Raises SqlErrors.  After an error or a cancellation, a transaction that is still open has failed.
+        """
+        transaction = session.transaction
+        try:
+            if isinstance(statement.tree, TransactionStatement):
+                result = await self._control(session, statement.tree, begin)
+                if statement.tree.is_chained:
+                    self._chain(session, statement.tree, transaction)
+                if session.transaction is not None:
+                    await session.transaction.txn.wait_unlocked()
+                return result
+            if session.transaction is None:
+                # Some schema changes commit by themselves, and a statement AS OF SYSTEM TIME is a transaction of its own.
+                if begin is Begin.IMPLICIT and (statement.as_of is not None or commits_itself(statement)):
+                    return None
+                self.begin(session, is_implicit=begin is Begin.IMPLICIT)
+            return await self._run_within(session, statement, parameters)
+        except BaseException as error:
+            transaction = transaction or session.transaction
+            _note_failure(session, transaction, error)
+            is_postgres_mode = transaction is not None and transaction.is_postgres_mode
+            if is_postgres_mode and isinstance(error, SqlError) and isinstance(error.__cause__, DeadlockError):
+                raise DeadlockDetectedError("deadlock detected", detail=error.detail, hint=RETRY_HINT) from error.__cause__
+            raise
+
+    async def run_alone(
+        self,
+        session: SessionState,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+        job: TransactionJob | None = None,
+        *,
+        calls: CallRecord | None = None,
+    ) -> Result:
+        """Run a statement that both changes the catalogue and writes rows in a transaction of its own.  Raises SqlErrors.
+
+        If others disturb it, the next attempt first closes the tables that it changes, so that it cannot fail again and again.
+        calls: of an attempt outside a block, whose values of sequences it uses.
+        """
+        closed: Sequence[TableDescriptor] = ()
+        calls = calls or CallRecord()
+        for attempt in range(1, ALONE_ATTEMPTS_MAX + 1):
+            transaction = self.begin(session, is_implicit=False)
+            transaction.is_alone, transaction.job, transaction.calls = True, job, calls
+            # The fence belongs to this transaction, so the statement must not be repeated in another one.
+            if closed:
+                transaction.journal.close()
+            try:
+                async with closed_tables(closed, transaction.txn.describe().attempt, self._services.catalogs):
+                    result = await self._run_within(session, statement, parameters)
+                    assert result is not None, "nothing that must be alone"
+                    if job is not None:
+                        job.end(transaction.txn)
+                    await self.commit(session)
+                result.notices += transaction.last_notices
+                return result
+            except SerializationError:
+                if attempt == ALONE_ATTEMPTS_MAX or session.inputs.is_spent:
+                    raise
+            finally:
+                await self.end(session)
+            session.locks.undo_attempt()
+            calls.restart_transaction()
+            closed = closed if transaction.draft is None else transaction.draft.fenced(is_alone=False)
+            await trio.sleep(PAUSE_SECONDS * attempt)
+        raise AssertionError("the last attempt raises or returns")
+
+    async def run_together(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result | None:
+        """Run a statement and its next runs in one transaction, although each may commit by itself.
+
+        Return None, without an effect, if the outcome could differ from that of single commits: after an error or a conflict, at a row
+        that another transaction has locked, and with deferred constraints or notifications.
+        Raises UnknownOutcomeError, CannotConnectNowError.
+        """
+        transaction = self.begin(session, is_implicit=False)
+        transaction.may_wait = False
+        try:
+            result = await self._run_within(session, statement, parameters)
+            if transaction.deferred or transaction.txn.channel_commands is not None:
+                return None
+            await self.commit(session)
+            return result
+        except (UnknownOutcomeError, CannotConnectNowError):
+            raise
+        except SqlError:
+            return None
+        finally:
+            await self.end(session)
+
+    async def end(self, session: SessionState) -> None:
+        """Roll back the open transaction."""
+        transaction, session.transaction = session.transaction, None
+        if transaction is not None:
+            transaction.end_imports(ImportEnd.FAILED, "rolled back")
+            session.added_rows.take()
+            session.restore_settings(transaction.settings)
+            with trio.CancelScope(shield=True):
+                await session.cursors.end_transaction(is_committed=False)
+                await transaction.txn.rollback()
+
+    # Statements in a transaction.
+
+    async def _run_within(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result | None:
+        transaction = session.transaction
+        assert transaction is not None
+        if transaction.status is TransactionStatus.FAILED:
+            raise failed_transaction()
+        change = catalog_change(statement)
+        if change is not None:
+            if transaction.read_only:
+                check_reads_only(statement, session)
+            if must_be_alone(change):
+                refuse_change(change, transaction)
+                await self.commit(session)
+                return None
+        if statement.as_of is not None:
+            raise FeatureNotSupportedError(
+                "AS OF SYSTEM TIME is not supported for one statement of a transaction", hint="Give it to BEGIN, or commit first."
+            )
+        if transaction.read_only:
+            check_reads_only(statement, session)
+        if session.cursors:
+            await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
+        transaction.note_statement(statement)
+        if transaction.is_postgres_mode is None and not is_about_settings(statement):
+            is_serializable = is_always_serializable(statement) if transaction.is_alone else begins_dump(statement, transaction)
+            transaction.fix_isolation(session.settings, is_serializable=is_serializable)
+        result = await self._attempts(session, transaction, statement, parameters)
+        if transaction.is_alone or not transaction.may_wait:
+            # The caller repeats the whole transaction.
+            transaction.journal.close()
+        transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
+        return result
+
+    async def _attempts(
+        self, session: SessionState, transaction: OpenTransaction, statement: ParsedStatement, parameters: Sequence[Parameter]
+    ) -> Result:
+        if transaction.catalog is not None:
+            # While this node has a lease, others wait for it before a change of rights takes effect.
+            catalogs = self._services.catalogs
+            if catalogs.is_old:
+                await catalogs.renew()
+            catalogs.release(present := catalogs.acquire_nowait() or await catalogs.acquire())
+            if present.version != transaction.rights_version:
+                transaction.use_rights_of(present)
+        transaction.calls, renewals = transaction.calls if transaction.is_alone and not transaction.has_queried else CallRecord(), 0
+        while True:
+            began = self._services.clock()
+            mark = transaction.txn.savepoint(is_kept=False)
+            catalog = transaction.shown_catalog or session.temporary.shown_in(await self._acquire_catalog())
+            try:
+                return await self._replayer.attempt(session, transaction, catalog, statement, parameters)
+            except (PortError, CorruptionError, FencedTableError, OutdatedTableError) as error:
+                transaction.txn.rollback_to(mark)
+                if await self._replayer.replay(session, transaction, error, began):
+                    continue
+                is_first = transaction.catalog is None and not session.inputs.is_spent
+                if isinstance(error, DeadlineExceededError) and is_first and (renewals := renewals + 1) < ALONE_ATTEMPTS_MAX:
+                    # No earlier statement has used rows, so the attempt can go on under a new lease.
+                    await self._services.catalogs.renew_after(catalog)
+                    continue
+                transaction.fail()
+                if isinstance(error, OutdatedTableError):
+                    raise
+                raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
+            except BaseException as error:
+                transaction.txn.rollback_to(mark)
+                if not isinstance(error, SqlError) or not await self._attempter.find_newer_names(session, transaction, error):
+                    raise
+
+    async def _acquire_catalog(self) -> Catalog:
+        catalogs = self._services.catalogs
+        return catalogs.acquire_nowait() or await catalogs.acquire()
+
+    # Statements that control it.
+
+    async def _control(self, session: SessionState, statement: TransactionStatement, begin: Begin) -> Result | None:
+        transaction = session.transaction
+        if transaction is not None and transaction.status is TransactionStatus.FAILED:
+            if statement.verb not in (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO):
+                raise failed_transaction()
+            if statement.verb is Verb.COMMIT:
+                await self.end(session)
+                return Result("ROLLBACK")
+        match statement.verb:
+            case Verb.BEGIN:
+                notices = () if transaction is None else (_IN_PROGRESS,)
+                if transaction is None:
+                    self.begin(session, is_implicit=False)
+                await self._set_modes(session, statement)
+                return Result(statement.tag, notices=notices)
+            case Verb.COMMIT:
+                if transaction is None:
+                    return Result("COMMIT", notices=(_NOT_IN_PROGRESS,))
+                await self.commit(session)
+                return Result("COMMIT", notices=transaction.last_notices)
+            case Verb.ROLLBACK:
+                await self.end(session)
+                return Result("ROLLBACK", notices=() if transaction is not None else (_NOT_IN_PROGRESS,))
+            case Verb.SET_CHARACTERISTICS:
+                if statement.read_only is not None:
+                    session.change_setting("default_transaction_read_only", "on" if statement.read_only else "off")
+                if statement.level is not None:
+                    session.change_setting("default_transaction_isolation", statement.level)
+                if statement.deferrable is not None:
+                    session.change_setting("default_transaction_deferrable", "on" if statement.deferrable else "off")
+                return Result("SET")
+            case Verb.SET_TRANSACTION:
+                if transaction is None and not begin:
+                    return Result("SET", notices=(_NOT_IN_BLOCK,))
+                if transaction is None:
+                    self.begin(session, is_implicit=begin is Begin.IMPLICIT)
+                await self._set_modes(session, statement)
+                return Result("SET")
+        if transaction is None:
+            if not begin or statement.verb is not Verb.SAVEPOINT:
+                raise NoActiveTransactionError(f"{statement.verb.value.upper()} can only be used in transaction blocks")
+            transaction = self.begin(session, is_implicit=begin is Begin.IMPLICIT)
+        match statement.verb:
+            case Verb.SAVEPOINT:
+                locks = len(session.locks.of_transaction)
+                transaction.set_savepoint(statement.name, session.settings, cursors=session.cursors.opened, locks=locks)
+            case Verb.RELEASE:
+                transaction.release(statement.name)
+            case Verb.ROLLBACK_TO:
+                await session.cursors.hold(with_cursors=True)
+                savepoint = transaction.rollback_to(statement.name)
+                session.restore_settings(savepoint.settings)
+                session.locks.keep_first(savepoint.locks)
+                await session.cursors.close_after(savepoint.cursors)
+        return Result(statement.tag)
+
+    def _chain(self, session: SessionState, statement: TransactionStatement, ended: OpenTransaction | None) -> None:
+        """Open a transaction with the modes of the one that has ended."""
+        if ended is None:
+            raise NoActiveTransactionError(f"{statement.tag} AND CHAIN can only be used in transaction blocks")
+        chained = self.begin(session, is_implicit=ended.is_implicit)
+        chained.level, chained.deferrable, chained.read_only = ended.level, ended.deferrable, ended.read_only
+
+    def begin(self, session: SessionState, *, is_implicit: bool) -> OpenTransaction:
+        """Open a transaction.  is_implicit: for a client without autocommit."""
+        services = self._services
+        start_ts, session.retry_start_ts = session.retry_start_ts, None
+        txn, settings = services.begin(start_ts=start_ts), session.settings
+        journal = Journal(services.journal_memory)
+        transaction = session.transaction = OpenTransaction(
+            txn, journal, now=services.now(), settings=settings, is_implicit=is_implicit, read_only=session.read_only
+        )
+        transaction.level, transaction.deferrable = settings["default_transaction_isolation"], settings["default_transaction_deferrable"]
+        return transaction
+
+    async def _set_modes(self, session: SessionState, statement: TransactionStatement) -> None:
+        transaction = session.transaction
+        assert transaction is not None
+        try:
+            if statement.snapshot is not None:
+                await import_snapshot(statement.snapshot, session, transaction, self._services)
+            if statement.as_of is not None:
+                if transaction.has_queried:
+                    raise ActiveTransactionError("AS OF SYSTEM TIME must be set before any query")
+                transaction.read_past(self._services.begin(read_ts=await past_timestamp(statement.as_of, self._services)))
+        except PortError as error:
+            catalog = await self._attempter.present_catalog()
+            raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
+        if statement.level is not None:
+            transaction.set_level(statement.level, session.settings)
+        if statement.deferrable is not None:
+            transaction.deferrable = "on" if statement.deferrable else "off"
+        if statement.read_only is False and transaction.read_only:
+            if transaction.is_historical:
+                raise InvalidParameterError("a transaction AS OF SYSTEM TIME cannot be set to READ WRITE")
+            if transaction.savepoints:
+                raise ActiveTransactionError("cannot set transaction read-write mode inside a read-only transaction")
+            if transaction.has_queried:
+                raise ActiveTransactionError("transaction read-write mode must be set before any query")
+        if statement.read_only is not None:
+            transaction.read_only = statement.read_only
+
+    async def commit(self, session: SessionState) -> None:
+        """Commit the open transaction.  Raises SqlErrors."""
+        is_committed = False
+        try:
+            if session.transaction is not None and session.transaction.deferred:
+                await self._run_deferred(session, session.transaction)
+            if session.cursors:
+                await self._persist_cursors(session)
+            if session.transaction is None or session.transaction.txn.channel_commands is None:
+                await self._commit_transaction(session)
+            else:
+                await self._commit_with_channels(session, session.transaction)
+            is_committed = True
+        finally:
+            await session.cursors.end_transaction(is_committed=is_committed)
+            session.end_local_settings()
+
+    async def _run_deferred(self, session: SessionState, transaction: OpenTransaction) -> None:
+        """Run the deferred constraints and triggers, as a step of the journal."""
+        # This step can be repeated, although it may follow a COPY that has read its stream.
+        inputs, session.inputs = session.inputs, NO_INPUTS
+        try:
+            result = await self._run_within(session, _CHECK_CONSTRAINTS, ())
+        except BaseException:
+            await self.end(session)
+            raise
+        finally:
+            session.inputs = inputs
+        transaction.is_checked, transaction.last_notices = True, () if result is None else result.notices
+
+    async def _commit_with_channels(self, session: SessionState, transaction: OpenTransaction) -> None:
+        try:
+            async with changing_channels(session, self._services, transaction.txn):
+                await self._commit_transaction(session)
+        except SqlError:
+            await self.end(session)
+            raise
+
+    async def _persist_cursors(self, session: SessionState) -> None:
+        try:
+            await session.cursors.persist()
+        except BaseException:
+            await self.end(session)
+            raise
+
+    async def _commit_transaction(self, session: SessionState) -> None:
+        transaction = session.transaction
+        assert transaction is not None
+        while not await self._try_commit(session, transaction):
+            pass
+
+    async def _try_commit(self, session: SessionState, transaction: OpenTransaction) -> bool:
+        """Commit the transaction's attempt.  Return False if it had a conflict, and a replay has made the next one."""
+        if transaction.deferred and not transaction.is_checked:
+            # Only a replay has deferred something.
+            await self._run_deferred(session, transaction)
+        if transaction.txn.relies_on_locks and not await self._confirm_locks(session, transaction):
+            return False
+        own = OwnCommit(session, transaction, self._services)
+        draft = own.prepare()
+        if not transaction.has_written and draft is None:
+            # A read-only transaction needs no commit: all that it read was there at its read timestamp.
+            if transaction.txn.channel_commands is not None:
+                await notify_alone(session, self._services, transaction.txn)
+            session.transaction = None
+            await transaction.txn.rollback()
+            return True
+        began = self._services.clock()
+        try:
+            if draft is not None:
+                await self._commit_draft(session, transaction, draft, own)
+                return True
+            ts = await self._commit_writes(session, transaction)
+        except (SqlError, PortError) as error:
+            if session.transaction is None:
+                raise  # it was committed
+            await self._replay_or_end(session, transaction, error, began)
+            return False
+        except BaseException:
+            await self.end(session)
+            raise
+        session.transaction = None
+        self._services.commits.add((ts, session.login_user, session.pid, transaction.writers))
+        own.finish()
+        transaction.end_imports(ImportEnd.SUCCEEDED)
+        report_committed(session, self._services)
+        session.note_commit()
+        return True
+
+    async def _confirm_locks(self, session: SessionState, transaction: OpenTransaction) -> bool:
+        """Return False if a query has lost its locks, and a replay has taken them again."""
+        began = self._services.clock()
+        try:
+            await transaction.txn.confirm_locks()
+        except (SqlError, PortError) as error:
+            await self._replay_or_end(session, transaction, error, began)
+            return False
+        except BaseException:
+            await self.end(session)
+            raise
+        return True
+
+    async def _replay_or_end(self, session: SessionState, transaction: OpenTransaction, error: SqlError | PortError, began: float) -> None:
+        """Replay a transaction whose commit has failed, or else end it and raise the client's error."""
+        is_replayed, settings = False, session.settings
+        try:
+            is_replayed = await self._replayer.replay(session, transaction, error, began, is_commit=True)
+        finally:
+            if not is_replayed:
+                session.transaction = None
+                is_unknown = isinstance(error, UnknownOutcomeError | AmbiguousCommitError)
+                transaction.end_imports(ImportEnd.UNKNOWN if is_unknown else ImportEnd.FAILED, str(error))
+                session.added_rows.take()
+                session.restore_settings(transaction.settings)
+                # The error may have come before the commit began.  Then the locks and flushed writes are still held.
+                await transaction.txn.rollback()
+        if is_replayed:
+            return
+        if isinstance(error, SqlError):
+            raise error
+        catalog = transaction.shown_catalog
+        assert catalog is not None
+        raise await error_of_block(error, settings, transaction, catalog, self._services) from error
+
+    async def _commit_writes(self, session: SessionState, transaction: OpenTransaction) -> Timestamp:
+        catalogs = self._services.catalogs
+        await transaction.txn.wait_for_large()
+        if transaction.txn.has_flushed:
+            # Its commit may take long, and must end within the lease.
+            await catalogs.renew()
+        else:
+            await catalogs.renew_if_old()
+        base = transaction.catalog
+        assert base is not None, "it has written"
+        fenced: int | None = None
+        while True:
+            if fenced is not None:
+                await catalogs.wait_unfenced(fenced)
+            if self._services.watches.by_table:
+                await take_implicit(session, self._services)
+            catalog = await self._acquire_catalog()
+            try:
+                fenced = fenced_table(transaction.used, catalog, transaction.txn)
+                if fenced is None:
+                    if catalog.version != base.version:
+                        check_used(transaction.used, transaction.written, base, catalog)
+                    deadline = await session.locks.deadline_under(catalog, catalog.lease_expiration)
+                    return await transaction.txn.commit(deadline=deadline, may_wait=False)
+            except WriteBlockedError:
+                pass  # wait without the catalogue, which the other transaction may want to change
+            finally:
+                catalogs.release(catalog)
+            if fenced is None:
+                await transaction.txn.lock_writes(session.lock_timeout_ms / 1000 or None)
+                await transaction.txn.confirm_locks()
+
+    async def _commit_draft(self, session: SessionState, transaction: OpenTransaction, draft: CatalogDraft, temporary: OwnCommit) -> None:
+        services = self._services
+
+        def committed() -> None:
+            session.transaction = None
+            temporary.finish()
+            transaction.end_imports(ImportEnd.SUCCEEDED)
+            report_committed(session, services)
+            session.note_commit()
+
+        await commit_with_draft(session, transaction, draft, services, committed)
+
+
+def _note_failure(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:
+    if isinstance(error, SerializationError) and transaction is not None:
+        session.retry_start_ts = transaction.txn.start_ts
+    session.fail_transaction()
+
+
+def failed_transaction() -> FailedTransactionError:
+    """Return the error for a statement in a transaction that has failed."""
+    return FailedTransactionError("current transaction is aborted, commands ignored until end of transaction block", hint="Send ROLLBACK.")
