@@ -82,6 +82,7 @@ from dsdb.sql.bind.definitions.needed_format import format_of_texts
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
+from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
@@ -420,6 +421,7 @@ class NodeParts:
             statistics=self.statistics.source,
             growth=self.statistics.growth,
             sequence_route=self.sequences,
+            pg_catalog=VirtualTables,
             now=lambda: self._clock.wall_ms() * 1000,
             clock=self._clock.now,
             pacer=self.tasks.pacer,

@@ -14,13 +14,13 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.virtual.system_tables import RANGE_NOTE_COLUMNS, STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
 from dsdb.sql.ddl.objects.graph import find_named, place_of
+from dsdb.sql.ddl.objects.show_sequences import SEQUENCE_COLUMNS, sequence_rows
 from dsdb.sql.ddl.schema.table_changes.index_comparison import compare_indexes
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.pg_catalog.cluster_rows import job_rows
 from dsdb.sql.pg_catalog.create_database import STATEMENT_COLUMNS, statement_rows
 from dsdb.sql.pg_catalog.hidden_values import HIDDEN, Viewer
 from dsdb.sql.pg_catalog.key_text import bound_text
-from dsdb.sql.pg_catalog.show_sequences import SEQUENCE_COLUMNS, sequence_rows
 from dsdb.sql.pg_catalog.statistics_rows import statistics_of_table
 from dsdb.sql.pg_catalog.system_rows import node_rows, replicas_text
 from dsdb.sql.ports.cluster import NO_NOTE, ProblemInfo, RangeInfo

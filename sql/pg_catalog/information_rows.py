@@ -38,10 +38,10 @@ from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.ddl.objects.show_sequences import owner_of, type_of_sequence
 from dsdb.sql.pg_catalog.information_catalog import own_rows
 from dsdb.sql.pg_catalog.information_rights import RIGHTS_TABLES
 from dsdb.sql.pg_catalog.postgres.shown import Shown
-from dsdb.sql.pg_catalog.show_sequences import owner_of, type_of_sequence
 from dsdb.sql.pg_catalog.shown_database import ShownDatabase, specific_name, type_names, yes_or_no
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.collation import DEFAULT_NAME, built_in_collations

@@ -19,6 +19,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import virtual_schema
 from dsdb.sql.pg_catalog.information_rows import information_rows
 from dsdb.sql.pg_catalog.kept_rows import IndexedRows, KeptTable, Steps
+from dsdb.sql.pg_catalog.postgres.names import read_object
 from dsdb.sql.pg_catalog.postgres.shown import Shown
 from dsdb.sql.pg_catalog.postgres.tables import catalog_rows, fetched_rows, is_fetched, with_live_columns
 from dsdb.sql.pg_catalog.routine_information import ROUTINE_TABLES, routine_rows
@@ -33,7 +34,7 @@ Pair = tuple[int, Datum]
 
 
 class VirtualTable:
-    """One table."""
+    """Implements `VirtualTableRows`."""
 
     def __init__(self, execution: Execution, table: TableDescriptor) -> None:
         self._execution, self._table, self._schema = execution, table, virtual_schema(table)
@@ -42,7 +43,6 @@ class VirtualTable:
         self._found: dict[Pair, Sequence[Row]] = {}
         """Cache of lookups."""
         self.rows_seen = 0
-        """Counts the rows that the statement has read, but not again for each repeated scan or lookup."""
 
     async def all(self, wanted: Collection[int]) -> Sequence[Row]:
         """Return all rows.  wanted: the positions of the columns that the caller uses.  Raises PortError."""
@@ -84,13 +84,13 @@ class VirtualTable:
 
 
 class VirtualTables:
-    """All tables."""
+    """Implements `PgCatalog`."""
 
     def __init__(self, execution: Execution) -> None:
         self._execution = execution
         self._tables: dict[int, VirtualTable] = {}
 
-    def of(self, table: TableDescriptor) -> VirtualTable:
+    def table(self, table: TableDescriptor) -> VirtualTable:
         """Return one of them."""
         if table.table_id not in self._tables:
             self._tables[table.table_id] = VirtualTable(self._execution, table)
@@ -98,7 +98,15 @@ class VirtualTables:
 
     async def rows(self, table: TableDescriptor, positions: Sequence[int]) -> Sequence[Row]:
         """Return some columns of all rows of a table.  Raises PortError."""
-        return [tuple([row[position] for position in positions]) for row in await self.of(table).all(positions)]
+        return [tuple([row[position] for position in positions]) for row in await self.table(table).all(positions)]
+
+    def object_id(self, kind: str, text: str) -> int:
+        """Return the oid of a named object."""
+        return read_object(self._shown, kind, text)
+
+    @cached_property
+    def _shown(self) -> Shown:
+        return Shown(self._execution)
 
 
 def kept_table(execution: Execution, table: TableDescriptor) -> KeptTable | None:

@@ -1,7 +1,7 @@
 """Where dsdb's catalogue differs from PostgreSQL's on purpose, each with its reason.  Everything else must be equal."""
 
+from dsdb.sql.ddl.objects.written_functions import written_functions
 from dsdb.sql.functions import FunctionKind
-from dsdb.sql.pg_catalog.postgres.written_functions import written_functions
 
 _OF_ROWS = "|".join([each.name for each in written_functions() if each.kind is FunctionKind.SET or each.result == "record"])
 _STORAGE = "describes PostgreSQL's files, pages or transaction ids"

@@ -24,6 +24,7 @@ from dsdb.sql.catalog.node_lease import VersionNotice
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
+from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.sequences.issuer import SequenceIssuer
 from dsdb.sql.session.context.services import Services
@@ -74,6 +75,7 @@ class LocalDatabase:
             statistics=LocalStatistics(self.store),
             growth=UnwatchedGrowth(),
             sequence_route=LocalIssuer(self.store),
+            pg_catalog=VirtualTables,
             now=lambda: time.time_ns() // 1000,
         )
         self.executor = StatementExecutor(self.services)

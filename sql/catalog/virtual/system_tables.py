@@ -15,7 +15,7 @@ import difflib
 from dsdb.sql.catalog.absent import why_absent
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES, VIRTUAL_DATABASE_ID
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.builtin.pg_lsn import PG_LSN
@@ -230,6 +230,7 @@ SYSTEM_TABLES = {name: _described(number, name) for number, name in enumerate(so
 
 
 _TABLES = {SYSTEM_SCHEMA: SYSTEM_TABLES, INFORMATION_SCHEMA: INFORMATION_TABLES, PG_CATALOG: CATALOG_TABLES}
+VIRTUAL_BY_OID = {table.table_id: table for tables in _TABLES.values() for table in tables.values() if table.name not in FUNCTION_TABLES}
 
 
 def is_virtual(table: TableDescriptor) -> bool:

@@ -11,7 +11,6 @@ from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
-from dsdb.sql.pg_catalog.postgres.sequence_functions import next_value, set_value, stored_value
 from dsdb.sql.session.context.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.session.context.advisory_locks import ADVISORY_FUNCTIONS
 from dsdb.sql.session.context.exported_snapshots import export_snapshot
@@ -19,6 +18,7 @@ from dsdb.sql.session.context.id_snapshots import current_snapshot
 from dsdb.sql.session.context.notifications import notify
 from dsdb.sql.session.context.replication_slots import SLOT_FUNCTIONS
 from dsdb.sql.session.context.row_versions import row_version
+from dsdb.sql.session.context.sequence_calls import next_value, set_value, stored_value
 from dsdb.sql.session.context.services import Execution
 from dsdb.sql.session.context.setting_changes import change_setting
 from dsdb.storage.datum import Datum

@@ -13,7 +13,6 @@ from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
 from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
-from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.operators import EngineQuery
@@ -71,7 +70,7 @@ async def run_strategy(
         execution.txn,
         services.runner,
         services.engine,
-        virtual_rows=VirtualTables(execution).rows,
+        virtual_rows=services.pg_catalog(execution).rows,
         given=given or execution.session.inputs.tables,
         changes=ChangeInputs(execution),
         statistics_of=services.statistics.of,

@@ -9,8 +9,8 @@ from dsdb.sql.bind.bound import column_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
-from dsdb.sql.pg_catalog.postgres.sequence_functions import next_values
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, NextValues, Operator, Project
+from dsdb.sql.session.context.sequence_calls import next_values
 from dsdb.sql.table.table_rows import Row
 
 

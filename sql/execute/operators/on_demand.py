@@ -26,10 +26,10 @@ from dsdb.sql.execute.operators.engine_runs import gathered
 from dsdb.sql.execute.operators.expressions import Compile, has_effects
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Meter, Run, collect
 from dsdb.sql.execute.operators.steps import Step, compile_counts, filtering, projecting
-from dsdb.sql.pg_catalog.postgres.sequence_functions import next_values
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Filter, Limit, NextValues, Operator, Project, SkipLocked, Snapshot, subplans_in
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.session.context.sequence_calls import next_values
 from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.table_rows import Row
 

@@ -2,9 +2,9 @@
 
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, give
-from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
 from dsdb.sql.plan.operators import VirtualScan
 from dsdb.sql.plan.tree.engine_parts import ENGINE_VIRTUAL_ROW_COST
+from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 
 
 def compile_virtual_scan(scan: VirtualScan, compile_: Compile) -> Producer:
@@ -12,8 +12,8 @@ def compile_virtual_scan(scan: VirtualScan, compile_: Compile) -> Producer:
     pairs_of = None if scan.lookup is None else scan.lookup.compiled()
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        tables: VirtualTables = run.shared.get(VirtualTables) or run.shared.setdefault(VirtualTables, VirtualTables(run.execution))
-        table, pairs = tables.of(scan.table), None if pairs_of is None else pairs_of(run.values)
+        tables: PgCatalog = run.shared.get(PgCatalog) or run.shared.setdefault(PgCatalog, run.execution.services.pg_catalog(run.execution))
+        table, pairs = tables.table(scan.table), None if pairs_of is None else pairs_of(run.values)
         seen = table.rows_seen
         rows = await (table.all(scan.wanted) if pairs is None else table.find(pairs, scan.wanted, is_repeated=scan.is_correlated))
         # The budget rests on assumed sizes, so it grows with the real ones.  Only a plan that reads rows again and again uses it up.

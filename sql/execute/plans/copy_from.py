@@ -12,7 +12,7 @@ Invariants:
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import aclosing
-from functools import cache, partial
+from functools import cache
 
 import msgspec
 import pyarrow as pa
@@ -40,8 +40,6 @@ from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.column_casts import BatchConverter
 from dsdb.sql.execute.writes.on_conflict import RepeatedKeyError
 from dsdb.sql.parse.transfer.loads import CopyStatement
-from dsdb.sql.pg_catalog.postgres.names import read_object
-from dsdb.sql.pg_catalog.postgres.shown import Shown
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.rows.client_tables import Columns
@@ -160,7 +158,7 @@ def _with_oids(batch: pa.RecordBatch, columns: Sequence[ResultColumn], execution
     """Look up the objects that columns such as those of REGCLASS name.  Raises SqlErrors for unknown names."""
     if all(each.type == each.type.shown for each in columns):
         return batch
-    arrays, read = batch.columns, cache(partial(read_object, Shown(execution)))
+    arrays, read = batch.columns, cache(execution.services.pg_catalog(execution).object_id)
     for at, column in enumerate(columns):
         if (convert := object_conversion(column.type, read)) is not None:
             names = array_to_datums(layout_column(0, column.type.shown), arrays[at])

@@ -28,8 +28,8 @@ from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
 from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.plans.loaded_tables import awaited_tables
+from dsdb.sql.functions.sessions.counter_functions import FETCHING_FUNCTIONS
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
-from dsdb.sql.pg_catalog.postgres.reader import FETCHING_FUNCTIONS, StatementReader
 from dsdb.sql.plan.assumptions import LENGTHENING, Assumptions
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
@@ -241,7 +241,7 @@ class QueryPlan:
 
     async def fetch_values(self, execution: Execution) -> None:
         """Read what the query's functions need of the cluster, because they cannot wait themselves, and add its computed values."""
-        if isinstance(reader := execution.session.caller.reader, StatementReader):
+        if (reader := execution.session.caller.reader) is not None:
             await reader.fetch(self._fetching)
         # An argument of an inlined function may be an earlier one of these values.
         for count, compute in enumerate(self._computed, start=len(STATEMENT_VALUES)):

@@ -13,7 +13,7 @@ Not here: how rows are found (`replicated_rows`).
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from functools import cached_property, partial
+from functools import cached_property
 from types import EllipsisType
 from typing import Any, NamedTuple, TypeAlias
 
@@ -34,8 +34,6 @@ from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
-from dsdb.sql.pg_catalog.postgres.names import read_object
-from dsdb.sql.pg_catalog.postgres.shown import Shown
 from dsdb.sql.ports.publishers import SourceColumns
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
@@ -324,7 +322,7 @@ def _reader(column: ColumnDescriptor, execution: Execution) -> Callable[[str], D
     read = text_reader(column.type.shown)
     if column.type == column.type.shown:
         return read
-    find = object_conversion(column.type, partial(read_object, Shown(execution)))
+    find = object_conversion(column.type, execution.services.pg_catalog(execution).object_id)
     assert find is not None, column
     return lambda text: find(read(text))
 

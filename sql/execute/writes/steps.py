@@ -37,9 +37,9 @@ from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, Rows, Scalars, Step, Steps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.sql.pg_catalog.postgres.sequence_functions import take_values
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.sequence_calls import take_values
 from dsdb.sql.table.column_changes import datum_rows, differing, table_batch
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import NewRows

@@ -7,11 +7,11 @@ Each call has the session's number as a further, last argument (`bind.bound.sess
 Invariants:
 - Only the connected node knows the session: on another node such a call is an error.
 
-Not here: what the functions return (`dsdb.sql.ddl.objects`).
+Not here: what the functions return (`dsdb.sql.pg_catalog.postgres.reader`).
 """
 
 import random
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
@@ -25,6 +25,9 @@ from dsdb.sql.types.sql_type import Conversion, SqlType
 
 class CatalogReader(Protocol):
     """Answers for one statement, at its version of the catalogue."""
+
+    async def fetch(self, functions: Collection[str]) -> None:
+        """Ask the nodes for what some of the FETCHING_FUNCTIONS need, because functions cannot wait."""
 
     def call(self, name: str, arguments: Sequence[Any]) -> Any:
         """Return the result of one of these functions.  Raises SqlErrors."""

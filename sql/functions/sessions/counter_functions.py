@@ -54,3 +54,7 @@ for _name, _column in _functions():
     COUNTER_FUNCTIONS.setdefault(_name, []).append(_column)
 for _name, _columns in COUNTER_FUNCTIONS.items():
     define_reading(f"{_name}(oid) -> {_result(_columns[0].column)} since={2 if _name == 'pg_stat_get_numscans' else 4}")
+
+_OF_SIZES = [f"pg_{kind}_size" for kind in ("database", "indexes", "relation", "table", "tablespace", "total_relation")]
+FETCHING_FUNCTIONS = frozenset({*COUNTER_FUNCTIONS, *_OF_SIZES, "pg_blocking_pids", "system_timestamp"})
+"""The functions whose results need other nodes (`CatalogReader.fetch`)."""

@@ -7,9 +7,9 @@ from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.ddl.objects.functions_table import FUNCTION_ENTRIES, function_oid
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.general import ORDERED_SETS
-from dsdb.sql.pg_catalog.postgres.functions_table import FUNCTION_ENTRIES, function_oid
 from dsdb.sql.pg_catalog.postgres.operator_names import COMPARISONS, OPERATORS, listed_operator
 from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
 from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown

@@ -9,10 +9,10 @@ from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.ddl.objects.show_sequences import type_of_sequence
 from dsdb.sql.pg_catalog.postgres.definitions import index_definition
 from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
 from dsdb.sql.pg_catalog.postgres.shown import Shown, Wanted
-from dsdb.sql.pg_catalog.show_sequences import type_of_sequence
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, has_histogram
 from dsdb.sql.types.sql_type import TEXT, array_of
 from dsdb.sql.types.text_format import format_text

@@ -18,6 +18,7 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.ddl.objects.show_sequences import type_of_sequence
 from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError, WrongObjectTypeError
 from dsdb.sql.pg_catalog.postgres.access_lists import list_item
 from dsdb.sql.pg_catalog.postgres.has_privilege import has_parameter_privilege
@@ -29,10 +30,9 @@ from dsdb.sql.pg_catalog.postgres.object_identities import (
     object_address,
     row_with,
 )
-from dsdb.sql.pg_catalog.postgres.sequence_functions import usable_sequence
 from dsdb.sql.pg_catalog.postgres.shown import Shown, attribute_numbers
-from dsdb.sql.pg_catalog.show_sequences import type_of_sequence
 from dsdb.sql.pg_catalog.virtual_tables import rows_with
+from dsdb.sql.session.context.sequence_calls import usable_sequence
 from dsdb.sql.text.names import NAME_BYTES_MAX, cut_name
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
 from dsdb.sql.types.type_entry import TypeSizes
@@ -147,7 +147,7 @@ def _file_node(shown: Shown, oid: int) -> int | None:
 
 
 def _sequence_parameters(shown: Shown, oid: int) -> tuple[str, ...]:
-    found: SequenceDescriptor = usable_sequence(shown, oid, Right.SELECT | Right.UPDATE | Right.USAGE)
+    found: SequenceDescriptor = usable_sequence(shown.execution, oid, Right.SELECT | Right.UPDATE | Right.USAGE)
     numbers = (found.start, found.minimum, found.maximum, found.increment, found.is_cyclic, found.asked_cache)
     return tuple(map(str, (*numbers, type_oid(type_of_sequence(shown.catalog, found)))))
 

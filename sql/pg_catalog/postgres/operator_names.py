@@ -10,8 +10,8 @@ from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
 from dsdb.sql.catalog.options.operator_classes import key_types, ordering_class
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.ddl.objects.functions_table import OPERATOR_ENTRIES
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError, UndefinedParameterError
-from dsdb.sql.pg_catalog.postgres.functions_table import OPERATOR_ENTRIES
 from dsdb.sql.pg_catalog.postgres.shown import Shown
 from dsdb.sql.pg_catalog.postgres.type_names import read_arguments
 from dsdb.sql.types.sql_type import BOOL, DEFINITIONS

@@ -30,21 +30,19 @@ from dsdb.sql.pg_catalog.postgres.partition_rows import PARTITION_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.publication_rows import publication_tables
 from dsdb.sql.pg_catalog.postgres.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.search_rows import configuration_is_visible
-from dsdb.sql.pg_catalog.postgres.sequence_functions import current_value, last_value
 from dsdb.sql.pg_catalog.postgres.shown import Shown, relation_oid
 from dsdb.sql.pg_catalog.postgres.sizes import SIZE_FUNCTIONS, range_sizes
 from dsdb.sql.pg_catalog.postgres.tables import fetched_rows
 from dsdb.sql.pg_catalog.postgres.trigger_rows import constraint_definition, trigger_definition
 from dsdb.sql.session.context.id_snapshots import current_id, id_if_assigned
 from dsdb.sql.session.context.notifications import queue_usage
+from dsdb.sql.session.context.sequence_calls import current_value, last_value
 from dsdb.sql.session.context.services import Execution
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.datum import Datum
 
-FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, *COUNTER_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
-"""The functions whose results need other nodes."""
 RESULTS_MAX = 1_024
 """Results that a statement keeps.  Most calls repeat, such as 'pg_class'::regclass or format_type()."""
 _PLAIN = frozenset({int, str, bool, type(None)})
@@ -220,7 +218,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "acldefault": default_list,
     "col_description": column_comment,
     "current_setting": _setting,
-    "currval": current_value,
+    "currval": lambda shown, named: current_value(shown.execution, named),
     "format_type": lambda shown, oid, modifier: None if oid is None else shown.type_text(oid, modifier),
     "getdatabaseencoding": lambda _: "UTF8",
     "system_user": lambda shown: shown.execution.session.proved_identity,
@@ -228,7 +226,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "inet_client_port": lambda shown: _port(shown, 0),
     "inet_server_addr": lambda shown: _address(shown, 1),
     "inet_server_port": lambda shown: _port(shown, 1),
-    "lastval": last_value,
+    "lastval": lambda shown: last_value(shown.execution),
     "obj_description": object_comment,
     "pg_backend_pid": lambda shown: shown.execution.session.pid,
     "pg_blocking_pids": lambda shown, pid: shown.blockers.get(pid, ()),

@@ -33,13 +33,13 @@ from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
 from dsdb.sql.catalog.virtual.own_types import ROW_TYPE_OIDS
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.ddl.objects.show_sequences import type_of_sequence
 from dsdb.sql.pg_catalog.postgres.access_lists import shown_list
 from dsdb.sql.pg_catalog.postgres.composite_rows import composite_class, composites
 from dsdb.sql.pg_catalog.postgres.domain_rows import domain_constraint_rows
 from dsdb.sql.pg_catalog.postgres.operator_names import exclusion_oids
 from dsdb.sql.pg_catalog.postgres.partition_rows import parent_of, parent_oid, partition_class, partition_oids
 from dsdb.sql.pg_catalog.postgres.shown import Index, Shown, attribute_numbers, relation_oid
-from dsdb.sql.pg_catalog.show_sequences import type_of_sequence
 from dsdb.sql.types.collation import built_in_collation
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier

@@ -8,8 +8,8 @@ from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.ddl.objects.functions_table import FUNCTION_ENTRIES, FUNCTION_NAMES, FunctionEntry, function_oid
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
-from dsdb.sql.pg_catalog.postgres.functions_table import FUNCTION_ENTRIES, FUNCTION_NAMES, FunctionEntry, function_oid
 from dsdb.sql.pg_catalog.postgres.shown import Shown
 from dsdb.sql.pg_catalog.postgres.type_names import read_arguments
 from dsdb.sql.text.names import quoted_name

@@ -12,11 +12,11 @@ from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineD
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.ddl.objects.functions_table import FUNCTION_ENTRIES, KINDS, FunctionEntry
 from dsdb.sql.ddl.objects.members import Routine
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import FunctionKind, Volatility
 from dsdb.sql.pg_catalog.postgres.access_lists import object_list
-from dsdb.sql.pg_catalog.postgres.functions_table import FUNCTION_ENTRIES, KINDS, FunctionEntry
 from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
 from dsdb.sql.pg_catalog.postgres.routine_names import BUILT_IN, built_in_arguments, routine_of
 from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown

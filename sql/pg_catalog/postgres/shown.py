@@ -44,7 +44,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, schema_name
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES, ROW_TYPES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
-from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, VIRTUAL_BY_OID, is_virtual, virtual_schema
 from dsdb.sql.ddl.objects.catalog_object import CatalogObject, Place
 from dsdb.sql.ddl.objects.containers import PublicSchema, Schema
 from dsdb.sql.ddl.objects.domains import DomainConstraint
@@ -68,7 +68,6 @@ SCHEMA_OIDS = {PG_CATALOG: 11, SYSTEM_SCHEMA: 12, INFORMATION_SCHEMA: 13_000}
 USER_OID = 9
 """Oid of the session's user, if it has no role."""
 _SCHEMAS = (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES)
-_VIRTUAL = {table.table_id: table for tables in _SCHEMAS for table in tables.values() if table.name not in FUNCTION_TABLES}
 _PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
 _OTHER_KINDS = tuple([kind for kind in KINDS if not issubclass(kind, TablePart | RelationObject)])
 _MEMBER_KINDS = {kind.DESCRIPTOR: kind for kind in KINDS if issubclass(kind, MemberObject)}
@@ -298,7 +297,7 @@ class Shown:
 
     def relations(self) -> Iterator[Relation]:
         """Yield the listed tables, views and sequences."""
-        listed = (*self.catalog.relations(self.database_id), *_VIRTUAL.values()) if self._only is None else self._only
+        listed = (*self.catalog.relations(self.database_id), *VIRTUAL_BY_OID.values()) if self._only is None else self._only
         own = users_own(self.catalog, self.database_id, listed)
         return (each for each in own if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
 
@@ -316,7 +315,7 @@ class Shown:
     def holders(self, value: Datum) -> list[Relation] | None:
         """Return the relations that an object with an oid or a name may be or belong to; None if it may be any."""
         if isinstance(value, int):
-            if (virtual := _VIRTUAL.get(value) or ROW_TYPES.get(value)) is not None:
+            if (virtual := VIRTUAL_BY_OID.get(value) or ROW_TYPES.get(value)) is not None:
                 return [virtual]
             if (ids := relation_ids_of(value)) is None:
                 return None
@@ -357,8 +356,8 @@ class Shown:
 
     def relation(self, oid: int) -> Relation | None:
         """Find a table, view or sequence of this database by oid."""
-        if oid in _VIRTUAL:
-            return _VIRTUAL[oid]
+        if oid in VIRTUAL_BY_OID:
+            return VIRTUAL_BY_OID[oid]
         number = descriptor_id(oid)
         found = self.catalog.table_by_id(number) or self.catalog.sequence_by_id(number)
         return found if found is not None and found.database_id == self.database_id else None

@@ -45,6 +45,7 @@ from dsdb.sql.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.context.catalog_cache import CatalogCache
 from dsdb.sql.session.context.catalog_source import CatalogSource
+from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 from dsdb.sql.session.locks.keeper import LockKeeper
 from dsdb.sql.session.locks.watches import Watches
 from dsdb.sql.session.state.conflicts import RecentCommits, ReplayCounters
@@ -132,6 +133,7 @@ class Services:
         sequence_route: IssuerRoute,
         now: Callable[[], int],
         pacer: WorkPacer,
+        pg_catalog: "Callable[[Execution], PgCatalog]",
         clock: Callable[[], float] = trio.current_time,
         audit: AuditSink | None = None,
         latest_issued: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
@@ -148,6 +150,7 @@ class Services:
         self.runner = runner
         self.engine, self.pacer = engine, pacer
         self.cluster = cluster
+        self.pg_catalog = pg_catalog
         self.steering = steering
         self.statistics, self.growth = statistics, growth
         self.audit = audit

@@ -25,6 +25,7 @@ from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.ddl.objects.new_place import add_own_sequences
 from dsdb.sql.ddl.objects.partitions import refuse_key_column
+from dsdb.sql.ddl.objects.show_sequences import type_of_sequence
 from dsdb.sql.ddl.schema.alter.dependents import drop_foreign_key, drop_key_users, drop_sequence_users, drop_views
 from dsdb.sql.ddl.schema.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.ddl.schema.alter.renames import free_hidden_name
@@ -40,7 +41,6 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.schema.alter_actions import AddColumn, AddConstraint, DropColumn, SetDefault, SetNotNull
 from dsdb.sql.parse.schema.constraints import Check, Constraint, ForeignKey
-from dsdb.sql.pg_catalog.show_sequences import type_of_sequence
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.encoding.row_codec import encode_datum
 

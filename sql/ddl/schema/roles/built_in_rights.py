@@ -6,10 +6,10 @@ from dsdb.sql.bind.type_names import built_in_type
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import PUBLIC_ID
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.ddl.objects.functions_table import function_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.rights.grants import GrantStatement
-from dsdb.sql.pg_catalog.postgres.functions_table import function_oid
 from dsdb.sql.session.state.result import Notice
 
 _SCHEMA = ("pg_catalog",)

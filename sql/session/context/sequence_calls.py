@@ -1,30 +1,41 @@
 """nextval, setval, currval and lastval.  Each checks the user's rights when it is called.
 
-Not here: where values come from (`client`).
+Not here: where values come from (`dsdb.sql.sequences`).
 """
 
 from collections.abc import Sequence
 
-from dsdb.sql.catalog.descriptors import SequenceDescriptor
+from dsdb.sql.bind.context.session import current_database, names_of
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_BY_OID
 from dsdb.sql.errors import ObjectNotInStateError, UndefinedTableError, WrongObjectTypeError
-from dsdb.sql.pg_catalog.postgres.shown import Shown
 from dsdb.sql.session.context.catalog_moves import check_sequence
 from dsdb.sql.session.context.services import Execution
 from dsdb.sql.session.context.table_locks import take_implicit
 from dsdb.sql.session.locks.lock_rows import sequence_lock
+from dsdb.sql.text.names import checked_name_parts
 
 
-def usable_sequence(shown: Shown, named: int | str, rights: Right) -> SequenceDescriptor:
+def usable_sequence(execution: Execution, named: int | str, rights: Right) -> SequenceDescriptor:
     """Return a sequence by its oid or name, if the user has one of some rights on it."""
-    found = shown.names.sequence(shown.parts_of(named)) if isinstance(named, str) else shown.relation(named)
-    if found is None:
-        raise UndefinedTableError(f"relation with OID {named} does not exist")
+    catalog, access = execution.catalog, execution.access
+    found: TableDescriptor | SequenceDescriptor | None
+    if isinstance(named, str):
+        names, parts = names_of(catalog, execution.session), checked_name_parts(named)
+        names.check_usage(parts, access)
+        found = names.sequence(parts)
+    elif (found := VIRTUAL_BY_OID.get(named)) is None:
+        database, number = current_database(catalog, execution.session), descriptor_id(named)
+        found = catalog.sequence_by_id(number) or catalog.table_by_id(number)
+        if found is None or found.database_id != database.database_id:
+            raise UndefinedTableError(f"relation with OID {named} does not exist")
     if not isinstance(found, SequenceDescriptor):
         raise WrongObjectTypeError(f'"{found.name}" is not a sequence')
-    check_sequence(shown.execution.root, found.sequence_id)
-    shown.access.check_reached(found, rights)
+    check_sequence(execution.root, found.sequence_id)
+    access.check_reached(found, rights)
     return found
 
 
@@ -49,8 +60,7 @@ async def next_values(execution: Execution, calls: Sequence[int | str | None], r
 
     calls: their arguments.
     """
-    shown = Shown(execution)
-    sequences = [None if named is None or not rows else usable_sequence(shown, named, Right.USAGE | Right.UPDATE) for named in calls]
+    sequences = [None if named is None or not rows else usable_sequence(execution, named, Right.USAGE | Right.UPDATE) for named in calls]
     columns: list[Sequence[int | None]] = [[None] * rows] * len(calls)
     for last, sequence in enumerate(sequences):
         # Each sequence is taken at its last call, which lastval must know.
@@ -64,12 +74,12 @@ async def next_values(execution: Execution, calls: Sequence[int | str | None], r
 
 async def next_value(execution: Execution, named: int | str) -> int:
     """Run nextval."""
-    return (await take_values(usable_sequence(Shown(execution), named, Right.USAGE | Right.UPDATE), 1, execution))[0]
+    return (await take_values(usable_sequence(execution, named, Right.USAGE | Right.UPDATE), 1, execution))[0]
 
 
 async def set_value(execution: Execution, named: int | str, value: int, is_called: bool = True) -> int:
     """Run setval."""
-    sequence = usable_sequence(Shown(execution), named, Right.UPDATE)
+    sequence = usable_sequence(execution, named, Right.UPDATE)
     await _lock(sequence, execution)
     await execution.set_sequence(sequence, value, is_called=is_called)
     if is_called:
@@ -79,24 +89,24 @@ async def set_value(execution: Execution, named: int | str, value: int, is_calle
 
 async def stored_value(execution: Execution, oid: int) -> int | None:
     """Run pg_sequence_last_value(): the last value that any session has taken; None before the first."""
-    value, is_called = await execution.sequence_position(usable_sequence(Shown(execution), oid, Right.USAGE | Right.SELECT))
+    value, is_called = await execution.sequence_position(usable_sequence(execution, oid, Right.USAGE | Right.SELECT))
     return value if is_called else None
 
 
-def current_value(shown: Shown, named: int | str) -> int:
+def current_value(execution: Execution, named: int | str) -> int:
     """Run currval."""
-    sequence = usable_sequence(shown, named, Right.USAGE | Right.SELECT)
-    value = shown.execution.session.sequence_values.get(sequence.sequence_id)
+    sequence = usable_sequence(execution, named, Right.USAGE | Right.SELECT)
+    value = execution.session.sequence_values.get(sequence.sequence_id)
     if value is None:
         raise ObjectNotInStateError(f'currval of sequence "{sequence.name}" is not yet defined in this session')
     return value
 
 
-def last_value(shown: Shown) -> int:
+def last_value(execution: Execution) -> int:
     """Run lastval."""
-    session = shown.execution.session
-    sequence = None if session.last_sequence is None else shown.catalog.sequence_by_id(session.last_sequence)
+    session = execution.session
+    sequence = None if session.last_sequence is None else execution.catalog.sequence_by_id(session.last_sequence)
     if sequence is None:
         raise ObjectNotInStateError("lastval is not yet defined in this session")
-    shown.access.check_reached(sequence, Right.USAGE | Right.SELECT)
+    execution.access.check_reached(sequence, Right.USAGE | Right.SELECT)
     return session.sequence_values[sequence.sequence_id]

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 import msgspec
 
 from dsdb.sql.catalog.code.triggers import BUILT_IN_FUNCTIONS
+from dsdb.sql.ddl.objects.written_functions import written_functions
 from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, Overload, Volatility
-from dsdb.sql.pg_catalog.postgres.written_functions import written_functions
 from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, ARRAY_WRITER, ENUM_FUNCTIONS, TYPE_ENTRIES
 
 _FIRST_OID = 8_000
