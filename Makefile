@@ -52,7 +52,7 @@ lint: $(STAMP)
 	$(BIN)/mypy
 
 # make platforms: the types of all code as on macOS, and those of the clients as on Windows
-CLIENTS_CODE := -p dsdb.driver -p dsdb.sqlalchemy -p dsdb.cli.shell $(addprefix -m dsdb.cli.,main import_export dump node_commands range_commands cert)
+CLIENTS_CODE := -p dsdb.driver -p dsdb.files -m dsdb.errors -p dsdb.sqlalchemy -p dsdb.cli.shell $(addprefix -m dsdb.cli.,main import_export dump node_commands range_commands cert)
 platforms: $(STAMP)
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 --follow-imports silent $(CLIENTS_CODE)

@@ -13,8 +13,8 @@ import pyarrow as pa
 
 from bench.machine import peak_mib
 from bench.tpch_queries import TABLES
-from dsdb.driver.files.locations import files_of
-from dsdb.driver.files.row_files import options_of, reader_of
+from dsdb.files.locations import files_of
+from dsdb.files.row_files import options_of, reader_of
 
 
 class IngestJob(msgspec.Struct, frozen=True, kw_only=True):

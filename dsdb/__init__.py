@@ -13,20 +13,6 @@ PYTEST_DONT_REWRITE: without this word, pytest warns if a program has imported d
 import os
 from typing import TYPE_CHECKING
 
-from dsdb.driver.errors import (
-    DatabaseError,
-    DataError,
-    Error,
-    IntegrityError,
-    InterfaceError,
-    InternalError,
-    NotSupportedError,
-    OperationalError,
-    ProgrammingError,
-    SerializationFailure,
-    UnknownOutcome,
-    Warning,
-)
 from dsdb.driver.typeobjects import (
     BINARY,
     DATETIME,
@@ -40,6 +26,20 @@ from dsdb.driver.typeobjects import (
     TimeFromTicks,
     Timestamp,
     TimestampFromTicks,
+)
+from dsdb.errors import (
+    DatabaseError,
+    DataError,
+    Error,
+    IntegrityError,
+    InterfaceError,
+    InternalError,
+    NotSupportedError,
+    OperationalError,
+    ProgrammingError,
+    SerializationFailure,
+    UnknownOutcome,
+    Warning,
 )
 from dsdb.sqlglot_sources import prefer_sources
 

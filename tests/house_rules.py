@@ -32,13 +32,13 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.txn",), "transactions: take timestamps from the oracle and send to ranges"),
     (("dsdb.oracle",), "timestamps: its client finds the system range through the router"),
     (("dsdb.ranges",), "which node serves a key"),
-    (("dsdb.driver.files",), "files of rows, which clients and backups read and write"),
+    (("dsdb.files",), "files of rows, which clients and backups read and write"),
     (("dsdb.postgres_client",), "connections to a PostgreSQL, for subscriptions and `dsdb migrate`"),
     (("dsdb.store", "dsdb.rpc", "dsdb.protocol"), "replicas on a disk; calls between nodes; the clients' protocol"),
     (("dsdb.kv",), "requests, errors and descriptors of ranges; names Raft's replica ids"),
     (("dsdb.raft", "dsdb.config"), "the consensus core, which knows nothing; the limits of each layer"),
     (("dsdb.env", "dsdb.worker"), "ports to the world; the program of the processes that run users' Python"),
-    (("dsdb.driver.errors",), "the errors of the driver, and of files"),
+    (("dsdb.errors",), "the exceptions of PEP 249, which the driver and files raise"),
     (("dsdb.tls",), "certificates and encryption without a socket, for nodes and for the driver"),
     (("dsdb.sql.statements",), "takes a statement through planning, attempts and the commit; sql knows no node, range or socket"),
     (("dsdb.sql.admin",), "SHOW, ANALYZE, schedules, changefeeds and commands for the cluster"),
@@ -90,7 +90,6 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
 
 LAZY_IMPORTS = {
     ("dsdb.driver", "dsdb.node"): "an embedded node is started by connect() when a directory or nothing is named",
-    ("dsdb.jobs", "dsdb.driver"): "changefeeds write files as clients do",
 }
 """Allowed upward imports inside functions, with reasons."""
 

@@ -28,10 +28,10 @@ import trio
 
 from dsdb.backup.folder import LOCK_FILE, PARTIAL_FILES, BackupFolder
 from dsdb.backup.threads import check_cancelled, in_thread
-from dsdb.driver.errors import DatabaseError
-from dsdb.driver.files.folders import Folder
-from dsdb.driver.files.object_stores.retries import Retries
-from dsdb.driver.files.writing import PARTIAL
+from dsdb.errors import DatabaseError
+from dsdb.files.folders import Folder
+from dsdb.files.object_stores.retries import Retries
+from dsdb.files.writing import PARTIAL
 from dsdb.sql.errors import ObjectInUseError, SqlError
 
 if sys.platform != "win32":

@@ -10,7 +10,7 @@ Invariants:
 import re
 from urllib.parse import quote, unquote
 
-from dsdb.driver.files.locations import url_parts
+from dsdb.files.locations import url_parts
 
 _BUCKET = re.compile(r"[a-z0-9][a-z0-9._-]*", re.ASCII | re.IGNORECASE)
 _OPTIONS = {

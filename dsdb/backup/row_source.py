@@ -21,7 +21,7 @@ from dsdb.backup.chain import Files, Rows
 from dsdb.backup.manifest import IS_DELETED, KEY, WRITTEN_AT, SavedColumn, TableFile
 from dsdb.backup.new_oids import NewOids
 from dsdb.backup.table_files import read_rows
-from dsdb.driver.files.client_columns import given_type
+from dsdb.files.client_columns import given_type
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column

@@ -17,8 +17,8 @@ import pyarrow.parquet as pq
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import TableFile
 from dsdb.backup.threads import run_behind_others
-from dsdb.driver.files.client_columns import for_clients
-from dsdb.driver.files.writing import ParquetFileWriter
+from dsdb.files.client_columns import for_clients
+from dsdb.files.writing import ParquetFileWriter
 from dsdb.protocol.messages import Column
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema

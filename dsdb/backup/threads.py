@@ -16,8 +16,8 @@ from typing import ParamSpec, TypeVar
 import pyarrow as pa
 import trio
 
-from dsdb.driver.errors import DatabaseError
-from dsdb.driver.files.locations import unreachable
+from dsdb.errors import DatabaseError
+from dsdb.files.locations import unreachable
 from dsdb.sql.errors import (
     DataCorruptedError,
     DiskFullError,

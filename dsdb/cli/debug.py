@@ -57,7 +57,7 @@ def check_command(url: str, quiet: bool) -> None:
     A replica that most others contradict goes out of service and is repaired, as if it had been found in the background.
     """
     from dsdb.cli.shell.statement_text import describe_error
-    from dsdb.driver.errors import Error
+    from dsdb.errors import Error
 
     try:
         with connect(url) as connection:
@@ -77,7 +77,7 @@ def check_command(url: str, quiet: bool) -> None:
 
 def _check(connection: "Connection", *, quiet: bool) -> tuple[int, list[Finding]]:
     """Check the structure, every range and all indexes; return the number of ranges, and the problems."""
-    from dsdb.driver.errors import Error
+    from dsdb.errors import Error
 
     found = _findings(connection, "SHOW CONSISTENCY FROM STRUCTURE")
     ranges = [(row[0], row[6]) for row in _rows(connection, "SHOW RANGES")]

@@ -42,7 +42,7 @@ def zip_command(file: Path, url: str, stores: tuple[Path, ...], with_data: bool,
     Logs lie in the directories of the stores: name those of this machine by --store.  Logs can quote statements.
     """
     import dsdb
-    from dsdb.driver.errors import Error
+    from dsdb.errors import Error
 
     key = named_key(key_file, key_command)
     if file.exists():
@@ -85,7 +85,7 @@ def zip_command(file: Path, url: str, stores: tuple[Path, ...], with_data: bool,
 def _collect(connection: "Connection", out: zipfile.ZipFile, failures: list[str], *, with_data: bool) -> None:
     """Write the answers of the cluster.  Raises the driver's errors if it does not answer at all."""
     from dsdb import __version__
-    from dsdb.driver.errors import Error
+    from dsdb.errors import Error
 
     version = connection.execute("SELECT version()").fetchall()
     out.writestr("versions.txt", f"command {__version__}\nnode    {version[0][0]}\n")

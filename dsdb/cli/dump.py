@@ -30,12 +30,12 @@ from dsdb.backup.old_statements import OldTable
 from dsdb.cli.large_object_dump import DumpedObjects, dump_bytes, load_bytes, read_objects
 from dsdb.cli.row_progress import counted
 from dsdb.driver.copying import copy_in, copy_out
-from dsdb.driver.errors import DatabaseError, DataError, OperationalError, ProgrammingError
-from dsdb.driver.files.client_columns import ArrayShapeError
-from dsdb.driver.files.folders import Folder
-from dsdb.driver.files.locations import Location
-from dsdb.driver.files.options import FileOptions, options_of
 from dsdb.driver.ingest import quoted
+from dsdb.errors import DatabaseError, DataError, OperationalError, ProgrammingError
+from dsdb.files.client_columns import ArrayShapeError
+from dsdb.files.folders import Folder
+from dsdb.files.locations import Location
+from dsdb.files.options import FileOptions, options_of
 from dsdb.sql.text import plurals
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.storage import formats

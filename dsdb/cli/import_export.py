@@ -177,11 +177,11 @@ def import_command(
 
 def _create(connection: "Connection", table: str, files: tuple[str, ...], given: dict[str, str], primary_key: str | None) -> None:
     from dsdb.cli.row_progress import counted
-    from dsdb.driver.files.containers import files_in
-    from dsdb.driver.files.options import TEXT_FORMATS, reading_options
-    from dsdb.driver.files.row_files import reader_of
-    from dsdb.driver.files.text_rows import GuessedSource
     from dsdb.driver.ingest import ingest
+    from dsdb.files.containers import files_in
+    from dsdb.files.options import TEXT_FORMATS, reading_options
+    from dsdb.files.row_files import reader_of
+    from dsdb.files.text_rows import GuessedSource
 
     found = [location for name in files for location in files_in(name)]
     key = tuple(primary_key.split(",")) if primary_key else ()
@@ -215,8 +215,8 @@ def _append(
     from dsdb.cli.operator_session import EXIT_INTERRUPTED
     from dsdb.cli.row_progress import counted
     from dsdb.driver.copying import copy_in
-    from dsdb.driver.files.containers import files_in
-    from dsdb.driver.files.options import reading_options
+    from dsdb.files.containers import files_in
+    from dsdb.files.options import reading_options
 
     found = [location for name in files for location in files_in(name)]
     names = tuple(columns.split(",")) if columns else ()
@@ -253,8 +253,8 @@ def export_command(
         raise click.UsageError("give TABLE and FILE, or FILE and --query")
     from dsdb.cli.row_progress import counted
     from dsdb.driver.copying import copy_out
-    from dsdb.driver.files.locations import located
-    from dsdb.driver.files.options import options_of
+    from dsdb.files.locations import located
+    from dsdb.files.options import options_of
 
     file = names[-1]
     with _connected(url) as connection:

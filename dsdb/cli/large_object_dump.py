@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from dsdb.driver.errors import DataError
-from dsdb.driver.files.folders import Folder
+from dsdb.errors import DataError
+from dsdb.files.folders import Folder
 from dsdb.sql.text.names import quoted_name, quoted_text
 
 if TYPE_CHECKING:

@@ -53,7 +53,7 @@ node_command.add_command(rotate_key)
 @certs_dir_option
 def list_nodes(output_format: str, url: str) -> None:
     """List the nodes with their addresses, states, replicas and leases."""
-    from dsdb.driver.errors import Error
+    from dsdb.errors import Error
 
     with Asking(url) as asking:
         nodes = asking.records("SELECT * FROM system.nodes ORDER BY node_id")
@@ -182,7 +182,7 @@ def _figure(asking: Asking, node_id: int, column: str, state: str) -> int:
 
 def _job(asking: Asking, node_id: int) -> str:
     """Describe the cluster's work to empty a node, and what holds it up; empty if the cluster does not answer now."""
-    from dsdb.driver.errors import Error
+    from dsdb.errors import Error
 
     try:
         rows = asking.rows("SELECT what FROM system.jobs WHERE node_id = ? AND kind IN ('drain', 'decommission')", (node_id,))

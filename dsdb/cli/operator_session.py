@@ -54,7 +54,7 @@ class Asking:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         from dsdb.cli.shell.statement_text import describe_error
-        from dsdb.driver.errors import Error, OperationalError
+        from dsdb.errors import Error, OperationalError
 
         if isinstance(error, KeyboardInterrupt):
             click.echo(f"\nInterrupted. {self.go_on}", err=True)
@@ -95,7 +95,7 @@ class Asking:
 
         Some looks in a row may fail, as nodes may restart during a long wait.  Their error is the reason meanwhile.
         """
-        from dsdb.driver.errors import OperationalError
+        from dsdb.errors import OperationalError
 
         failed, last, error_text = 0, 1, ""
 

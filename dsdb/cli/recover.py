@@ -43,9 +43,9 @@ def recover_command(url: str, yes: bool, certs_dir: Path | None) -> None:
     """
     import trio
 
-    from dsdb.driver.errors import Error
     from dsdb.driver.target import parse_target
     from dsdb.env import Address
+    from dsdb.errors import Error
 
     try:
         addresses = [Address(*host) for host in parse_target(url).hosts]

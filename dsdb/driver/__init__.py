@@ -3,9 +3,11 @@
     connect ▸ connection ▸ cursor ▸ results        the objects that users call
     wire                                           a socket that sends and receives messages
     adapt, values                                  Python values to wire values, and back
-    giving, tables, files                          tables and files that the client sends
-    errors, typeobjects                            PEP 249's exceptions and type objects
+    giving, tables, copying                        tables and files that the client sends
+    typeobjects                                    PEP 249's type objects; its exceptions are in `dsdb.errors`
 
-Start with `connection`.  The driver imports only `dsdb.protocol` and parts of `dsdb.sql`.  It loads the code of a node only for an embedded
-database.
+Start with `connection`.  The driver imports only `dsdb.protocol`, `dsdb.files` and parts of `dsdb.sql`.  It loads the code of a node only
+for an embedded database.
 """
+
+from dsdb.driver import errors  # noqa: F401 (in released versions, `import dsdb` made it an attribute)

@@ -25,8 +25,8 @@ from functools import partial
 from operator import itemgetter
 from typing import Any, TypeAlias
 
-from dsdb.driver.errors import DataError, ProgrammingError
 from dsdb.driver.tables import is_table
+from dsdb.errors import DataError, ProgrammingError
 from dsdb.protocol.datums import ARRAY_BIT
 from dsdb.sql.errors import SqlError
 from dsdb.sql.types.builtin.networks import CIDR, INET

@@ -28,10 +28,10 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from dsdb.driver import errors, results
+from dsdb import errors
+from dsdb.driver import results
 from dsdb.driver.cursor import Cursor
 from dsdb.driver.embedded import EmbeddedNode, open_node
-from dsdb.driver.errors import InterfaceError, OperationalError, error_of
 from dsdb.driver.frames.adbc import AdbcConnection
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import open_wire
@@ -49,6 +49,7 @@ from dsdb.driver.target import Target, target_of
 from dsdb.driver.transaction_blocks import TransactionBlock
 from dsdb.driver.typeobjects import ConnectionExtensions
 from dsdb.driver.wire import NoticeText, Wire, WireClosedError
+from dsdb.errors import InterfaceError, OperationalError, error_of
 from dsdb.protocol.messages import Cancel, Complete, Credit, ErrorMessage, Execute, Ping, Pong, Rows, Schema, ServerMessage, encode_message
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 

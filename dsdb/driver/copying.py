@@ -18,25 +18,25 @@ from typing import IO, TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from dsdb.driver.errors import DataError, IntegrityError, NotSupportedError, OperationalError, ProgrammingError
-from dsdb.driver.files.client_columns import for_clients, given_type
-from dsdb.driver.files.containers import content_of, files_in, format_in, unpacked
-from dsdb.driver.files.locations import Location, located, unreachable
-from dsdb.driver.files.options import TEXT_FORMATS, FileOptions, is_true, options_of, reading_options
-from dsdb.driver.files.pipes import sink_of, spool
-from dsdb.driver.files.row_files import reader_of
-from dsdb.driver.files.stdin_format import stdin_options
-from dsdb.driver.files.text_files import TextFile
-from dsdb.driver.files.text_pieces import BLOCK_BYTES
-from dsdb.driver.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
-from dsdb.driver.files.text_values import WantedColumn
-from dsdb.driver.files.writing import ParquetFileWriter, Sink, created, writer_of
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.ingest import copy_text, explaining_old_nodes, quoted
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
 from dsdb.driver.resumable_import import ResumableImport, committing
 from dsdb.driver.statement_text import skip_comments, value_of
 from dsdb.driver.tables import TableSource, check_zone, time_zones
+from dsdb.errors import DataError, IntegrityError, NotSupportedError, OperationalError, ProgrammingError
+from dsdb.files.client_columns import for_clients, given_type
+from dsdb.files.containers import content_of, files_in, format_in, unpacked
+from dsdb.files.locations import Location, located, unreachable
+from dsdb.files.options import TEXT_FORMATS, FileOptions, is_true, options_of, reading_options
+from dsdb.files.pipes import sink_of, spool
+from dsdb.files.row_files import reader_of
+from dsdb.files.stdin_format import stdin_options
+from dsdb.files.text_files import TextFile
+from dsdb.files.text_pieces import BLOCK_BYTES
+from dsdb.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
+from dsdb.files.text_values import WantedColumn
+from dsdb.files.writing import ParquetFileWriter, Sink, created, writer_of
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, written
 from dsdb.sql.types.sql_type import TEXT
@@ -251,7 +251,7 @@ def _without_generated(connection: CopyConnection, table: str) -> tuple[str, ...
 def _copy_as_postgres(
     connection: CopyConnection, copy: CopyText, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None
 ) -> int:
-    from dsdb.driver.files.postgres_copy import PostgresRows, format_of, write_rows
+    from dsdb.files.postgres_copy import PostgresRows, format_of, write_rows
 
     form = format_of(copy.postgres_options, is_from=copy.is_from)
     with contextlib.ExitStack() as stack:

@@ -6,8 +6,6 @@ from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
 
 from dsdb.driver.copying import is_copy, run_copy
-from dsdb.driver.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
-from dsdb.driver.files.client_columns import for_clients
 from dsdb.driver.frames.data_frames import pandas_frame, polars_frame
 from dsdb.driver.frames.html_table import ROWS_SHOWN, html_table
 from dsdb.driver.giving import Given
@@ -19,6 +17,8 @@ from dsdb.driver.parameters.pipelines import Runs, packed
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
 from dsdb.driver.statement_text import has_returning
 from dsdb.driver.values import Description
+from dsdb.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
+from dsdb.files.client_columns import for_clients
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
 

@@ -9,9 +9,9 @@ from typing import Protocol
 
 import msgspec
 
-from dsdb.driver.errors import OperationalError
 from dsdb.driver.passwords import Password
 from dsdb.driver.target import Target
+from dsdb.errors import OperationalError
 
 _CHECK_DIRECTORY = "Check that the directory is writable and that no other process uses it.  To share it, serve it with `dsdb start`."
 _CHECK_MACHINE = "Check that the machine has free memory, and allows listening at 127.0.0.1."

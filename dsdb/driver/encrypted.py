@@ -12,9 +12,9 @@ import ssl
 import threading
 from pathlib import Path
 
-from dsdb.driver.errors import InterfaceError
 from dsdb.driver.passwords import NoPasswordError
 from dsdb.driver.target import Target
+from dsdb.errors import InterfaceError
 from dsdb.tls.channel import TlsChannel
 from dsdb.tls.contexts import client_context, password_context
 from dsdb.tls.errors import CertificateError, HandshakeError

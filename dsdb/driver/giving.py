@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.adapt import TableParameterError, dump_parameters
-from dsdb.driver.errors import error_of
 from dsdb.driver.tables import TableSource, is_table
 from dsdb.driver.wire import Wire
+from dsdb.errors import error_of
 from dsdb.protocol.messages import (
     INPUT_BYTES,
     Column,

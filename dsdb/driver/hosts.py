@@ -16,10 +16,10 @@ import time
 
 import msgspec
 
-from dsdb.driver.errors import DatabaseError, OperationalError
 from dsdb.driver.io import Io
 from dsdb.driver.target import Target
 from dsdb.driver.wire import Wire
+from dsdb.errors import DatabaseError, OperationalError
 
 _turns = itertools.count()
 

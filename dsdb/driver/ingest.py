@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
-from dsdb.driver.errors import DatabaseError, NotSupportedError, ProgrammingError, SerializationFailure
-from dsdb.driver.files.text_rows import GuessedSource, TypesChangedError
 from dsdb.driver.giving import Given
 from dsdb.driver.results import Streamed
 from dsdb.driver.tables import TableSource, check_zone, time_zones
+from dsdb.errors import DatabaseError, NotSupportedError, ProgrammingError, SerializationFailure
+from dsdb.files.text_rows import GuessedSource, TypesChangedError
 
 if TYPE_CHECKING:
     from dsdb.driver.results import Answer

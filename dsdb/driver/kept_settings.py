@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from dsdb.driver.errors import OperationalError
 from dsdb.driver.outcomes import encode_execute, error_of_message
 from dsdb.driver.statement_text import is_setting
 from dsdb.driver.wire import Wire, WireClosedError
+from dsdb.errors import OperationalError
 from dsdb.protocol.messages import ErrorMessage, Execute, ServerMessage
 from dsdb.sql.ports.transaction_status import TransactionStatus
 

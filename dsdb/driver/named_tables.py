@@ -14,15 +14,15 @@ from collections.abc import Callable, Iterable, Sequence
 from types import FrameType
 from typing import Any
 
-from dsdb.driver.files.containers import files_in
-from dsdb.driver.files.locations import public_name
-from dsdb.driver.files.options import TEXT_FORMATS, reading_options
-from dsdb.driver.files.predicate_pushdown import conditions_on, has_renamed, tables_in
-from dsdb.driver.files.row_files import reader_of
-from dsdb.driver.files.text_rows import inferred_source
 from dsdb.driver.giving import Given
 from dsdb.driver.statement_text import value_of
 from dsdb.driver.tables import TableSource, is_table
+from dsdb.files.containers import files_in
+from dsdb.files.locations import public_name
+from dsdb.files.options import TEXT_FORMATS, reading_options
+from dsdb.files.predicate_pushdown import conditions_on, has_renamed, tables_in
+from dsdb.files.row_files import reader_of
+from dsdb.files.text_rows import inferred_source
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
 
 # These patterns search masked texts.

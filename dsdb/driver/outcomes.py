@@ -2,9 +2,9 @@
 
 import re
 
-from dsdb.driver.errors import DatabaseError, DataError, error_of
 from dsdb.driver.statement_text import is_read_only, may_commit
 from dsdb.driver.wire import Wire, WireClosedError
+from dsdb.errors import DatabaseError, DataError, error_of
 from dsdb.protocol.messages import ErrorMessage, Execute, encode_request
 from dsdb.sql.text.scanner import masked
 

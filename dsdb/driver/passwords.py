@@ -9,7 +9,7 @@ import stat
 import warnings
 from pathlib import Path
 
-from dsdb.driver.errors import InterfaceError
+from dsdb.errors import InterfaceError
 
 _LINE = re.compile(r"(?!#)" + ":".join([r"((?:\\.|[^:\\])*)"] * 5))
 

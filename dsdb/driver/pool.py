@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterator
 from typing import NoReturn, TypeVar
 
 from dsdb.driver.connection import Connection, connect_to
-from dsdb.driver.errors import Error, InterfaceError, OperationalError
 from dsdb.driver.target import target_of
+from dsdb.errors import Error, InterfaceError, OperationalError
 
 T = TypeVar("T")
 

@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from datetime import UTC
 from typing import TYPE_CHECKING, Any, Protocol
 
-from dsdb.driver.errors import DatabaseError
 from dsdb.driver.values import Loader, Shape, python_error, shape_of
+from dsdb.errors import DatabaseError
 from dsdb.protocol.messages import Batch, Column, Complete, Rows, Schema, ServerMessage
 from dsdb.sql.errors import SqlError
 

@@ -18,11 +18,11 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from dsdb.driver.errors import DatabaseError, DataError, OperationalError, ProgrammingError
-from dsdb.driver.files.locations import Location, unreachable
-from dsdb.driver.files.options import FileOptions
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.results import Answer, Inline
+from dsdb.errors import DatabaseError, DataError, OperationalError, ProgrammingError
+from dsdb.files.locations import Location, unreachable
+from dsdb.files.options import FileOptions
 from dsdb.sql.text.plurals import counted
 
 if TYPE_CHECKING:

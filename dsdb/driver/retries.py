@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeVar
 
-from dsdb.driver.errors import SerializationFailure, error_of
+from dsdb.errors import SerializationFailure, error_of
 
 
 class Transactional(Protocol):

@@ -6,7 +6,7 @@ Not here: the parser (`dsdb.sql.parse.parser`), which the node uses.
 import re
 from collections.abc import Sequence
 
-from dsdb.driver.errors import error_of
+from dsdb.errors import error_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.text.scanner import after_comments, is_in_body, masked, unquoted
 

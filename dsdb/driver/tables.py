@@ -14,8 +14,8 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from dsdb.driver.errors import DatabaseError, DataError, ProgrammingError, error_of
-from dsdb.driver.files.batch_pieces import cut
+from dsdb.errors import DatabaseError, DataError, ProgrammingError, error_of
+from dsdb.files.batch_pieces import cut
 from dsdb.sql.types.sql_type import DATE, TIME, TIMESTAMP
 
 if TYPE_CHECKING:

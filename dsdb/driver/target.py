@@ -18,8 +18,8 @@ from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
-from dsdb.driver.errors import InterfaceError
 from dsdb.driver.passwords import Password
+from dsdb.errors import InterfaceError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.plurals import counted
 from dsdb.tls.host import split_host_port

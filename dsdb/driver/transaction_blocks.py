@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Any, Protocol
 
-from dsdb.driver.errors import Error
 from dsdb.driver.results import Answer
+from dsdb.errors import Error
 
 
 class BlockConnection(Protocol):

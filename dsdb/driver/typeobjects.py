@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from typing import NoReturn
 
-from dsdb.driver import errors
+from dsdb import errors
 from dsdb.driver.frames.change_stream import ChangeStreams
 
 Date = datetime.date

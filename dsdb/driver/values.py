@@ -17,7 +17,7 @@ A value that Python's type cannot hold, such as infinity, a year after 9999 or t
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
-from dsdb.driver.errors import DataError
+from dsdb.errors import DataError
 from dsdb.protocol.messages import Column, decode_columns
 from dsdb.sql.errors import SqlError
 from dsdb.sql.types.builtin.numeric import declared_digits

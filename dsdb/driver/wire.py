@@ -17,11 +17,11 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING
 
-from dsdb.driver.errors import DatabaseError, OperationalError, error_of
 from dsdb.driver.io import Io
 from dsdb.driver.notifications.backlog import Backlog
 from dsdb.driver.passwords import password_for
 from dsdb.driver.target import Target
+from dsdb.errors import DatabaseError, OperationalError, error_of
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.frames import LENGTH_BYTES, RESPONSE_BYTES_MAX, SQL_MAGIC, FrameReader
 from dsdb.protocol.messages import (

@@ -16,9 +16,9 @@ from typing import Protocol
 
 import trio
 
-from dsdb.driver.files.locations import inside
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.files.locations import inside
 from dsdb.jobs.job_loop import WHY_CHARS_MAX, Claim, JobLoop
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules

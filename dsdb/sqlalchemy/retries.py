@@ -7,9 +7,9 @@ from typing import Protocol, TypeVar
 
 from sqlalchemy.exc import DBAPIError
 
-from dsdb.driver.errors import SerializationFailure
 from dsdb.driver.io import BLOCKING
 from dsdb.driver.retries import RUN_ATTEMPTS_MAX, pauses
+from dsdb.errors import SerializationFailure
 
 T = TypeVar("T")
 C_co = TypeVar("C_co", covariant=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from dsdb.driver.connection import connect
-from dsdb.driver.errors import OperationalError
+from dsdb.errors import OperationalError
 from dsdb.testing.database import url_of
 from dsdb.testing.network import CutNetwork
 from dsdb.testing.node import Node

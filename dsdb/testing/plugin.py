@@ -49,7 +49,7 @@ def _started(start: Callable[..., T], config: pytest.Config) -> T:
     """Start a server or a cluster as the configuration file says.  A mistake there fails with a sentence instead of a traceback."""
     import shlex
 
-    from dsdb.driver.errors import DataError, Error, NotSupportedError, ProgrammingError
+    from dsdb.errors import DataError, Error, NotSupportedError, ProgrammingError
 
     settings = {}
     for line in config.getini("dsdb_settings"):

@@ -11,9 +11,9 @@ import dsdb
 from dsdb.backup import directory_lock
 from dsdb.backup.table_files import TableFileWriter
 from dsdb.driver.connection import Connection
-from dsdb.driver.files.folders import Folder
-from dsdb.driver.files.object_stores import retries
 from dsdb.env.clock import SystemClock
+from dsdb.files.folders import Folder
+from dsdb.files.object_stores import retries
 from dsdb.jobs import backup_schedules
 from tests.driver.object_store import ObjectStore
 from tests.driver.test_changefeeds import wait_for

@@ -4,7 +4,7 @@ import pytest
 
 import dsdb
 from dsdb.backup.own_keys import with_own_keys
-from dsdb.driver.files.locations import public_name
+from dsdb.files.locations import public_name
 from dsdb.sql.passwords.hiding import without_passwords
 
 

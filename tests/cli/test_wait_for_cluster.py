@@ -6,7 +6,7 @@ import pytest
 
 from dsdb.cli import wait_for_cluster
 from dsdb.cli.operator_session import Asking
-from dsdb.driver.errors import OperationalError
+from dsdb.errors import OperationalError
 
 
 def test_a_command_says_what_it_waits_for_when_nothing_changes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:

@@ -23,7 +23,7 @@ from click.testing import CliRunner, Result
 import dsdb
 from dsdb.cli.main import main
 from dsdb.driver.connection import Connection
-from dsdb.driver.files import text_files
+from dsdb.files import text_files
 from dsdb.sql.catalog import catalog_rows
 
 CSV = b"id,name\n1,Ann\n2,Bo\n"

@@ -7,7 +7,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.driver.errors import IntegrityError
+from dsdb.errors import IntegrityError
 
 ROWS = 5_000
 """Enough for a load (`index_fill.LOADED_ROWS_MIN`)."""

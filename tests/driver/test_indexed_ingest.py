@@ -6,7 +6,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.driver.errors import IntegrityError
+from dsdb.errors import IntegrityError
 
 ROWS = 12_000
 CREATE = """

@@ -13,7 +13,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.driver.errors import SerializationFailure
+from dsdb.errors import SerializationFailure
 from tests.differential.small_sizes import small_bulk_limits
 
 _numbers = itertools.count(1)

@@ -12,10 +12,10 @@ from object_store import LIMITED_KEY, SECRET, ObjectStore
 import dsdb
 from dsdb.cli.main import main
 from dsdb.driver.connection import Connection
-from dsdb.driver.files.folders import Folder
-from dsdb.driver.files.locations import files_of, inside, located, public_name, unreachable
-from dsdb.driver.files.object_stores import uploads
-from dsdb.driver.files.row_files import format_of
+from dsdb.files.folders import Folder
+from dsdb.files.locations import files_of, inside, located, public_name, unreachable
+from dsdb.files.object_stores import uploads
+from dsdb.files.row_files import format_of
 
 
 @pytest.fixture(scope="module")

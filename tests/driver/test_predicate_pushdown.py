@@ -12,8 +12,8 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.driver.files.predicate_pushdown import conditions_on, filter_of, tables_in
 from dsdb.driver.named_tables import with_files
+from dsdb.files.predicate_pushdown import conditions_on, filter_of, tables_in
 
 COUNT = 200
 FIRST = datetime(2024, 1, 1)

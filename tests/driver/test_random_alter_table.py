@@ -9,7 +9,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.driver.errors import IntegrityError
+from dsdb.errors import IntegrityError
 
 ROWS = 2_200
 """Enough for a columnar block."""

@@ -17,9 +17,9 @@ import dsdb
 from dsdb.cli.main import main
 from dsdb.driver import resumable_import
 from dsdb.driver.connection import Connection
-from dsdb.driver.errors import error_of
 from dsdb.driver.giving import Given
 from dsdb.driver.results import Answer
+from dsdb.errors import error_of
 from dsdb.sql.execute.plans import import_parts
 
 COLUMNS = "id INT PRIMARY KEY, word TEXT NOT NULL, n SERIAL, m NUMERIC, i INTERVAL, d DATE DEFAULT '2024-01-01'"

@@ -16,7 +16,7 @@ from click.testing import CliRunner
 import dsdb
 from dsdb.cli.main import main
 from dsdb.driver.connection import Connection
-from dsdb.driver.files import text_files
+from dsdb.files import text_files
 
 
 @pytest.fixture(scope="module")

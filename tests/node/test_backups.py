@@ -20,9 +20,9 @@ import dsdb
 from dsdb.backup import service
 from dsdb.cli.dump import load
 from dsdb.driver.connection import Connection
-from dsdb.driver.files import folders
-from dsdb.driver.files.locations import Location
 from dsdb.env.clock import SystemClock
+from dsdb.files import folders
+from dsdb.files.locations import Location
 from dsdb.jobs import job_loop
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedule, put_schedule
 

@@ -14,8 +14,8 @@ import trio
 import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.driver.connection import Connection
-from dsdb.driver.errors import DataError, Error
 from dsdb.env import Address
+from dsdb.errors import DataError, Error
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts

@@ -12,8 +12,8 @@ import trio
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.driver.errors import Error
 from dsdb.env import Address
+from dsdb.errors import Error
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 

@@ -8,7 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.driver.errors import Error
+from dsdb.errors import Error
 from tests.differential.small_sizes import small_sizes
 from tests.node.test_edge_values import Nodes
 

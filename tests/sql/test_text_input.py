@@ -8,7 +8,7 @@ import duckdb
 import pyarrow as pa
 import pytest
 
-from dsdb.driver.files.text_values import _in_bulk
+from dsdb.files.text_values import _in_bulk
 from dsdb.sql.bind.engine_casts import engine_cast
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
 from dsdb.sql.errors import SqlError

@@ -11,9 +11,9 @@ import trio
 from dsdb.cli.deployment.option_sources import variable_of
 from dsdb.cli.operator_session import EXIT_NO_ANSWER, EXIT_REFUSED
 from dsdb.cli.url_options import url_argument
-from dsdb.driver.errors import Error
 from dsdb.driver.target import parse_target
 from dsdb.env import Address, SystemClock, TcpNetwork, TlsNetwork
+from dsdb.errors import Error
 from dsdb.node.cluster.founding import InitRequest, InitState, call_init, peers_of_stranger
 from dsdb.rpc import Peers
 from dsdb.tls.credentials import NodeCredentials

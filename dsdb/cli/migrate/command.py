@@ -17,7 +17,7 @@ from dsdb.cli.migrate.answer import Wishes
 from dsdb.cli.migrate.migration import Migration
 from dsdb.cli.migrate.servers import MigrationError, Server, ServerError, libpq_form
 from dsdb.cli.operator_session import EXIT_INTERRUPTED, EXIT_NO_ANSWER, EXIT_REFUSED
-from dsdb.driver.errors import InterfaceError
+from dsdb.errors import InterfaceError
 from dsdb.sql.errors import SqlError
 
 PAUSE_LIMIT_S = 5.0

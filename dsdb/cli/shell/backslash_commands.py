@@ -17,7 +17,7 @@ from dsdb.cli.shell.runner import Shell
 from dsdb.cli.shell.script_text import script_lines
 from dsdb.cli.shell.statement_help import OUTLINES, outline
 from dsdb.cli.shell.statement_text import QuitShell, describe_error
-from dsdb.driver.errors import DataError, Error
+from dsdb.errors import DataError, Error
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.ddl.schema.roles.passwords import make_verifier
 from dsdb.sql.errors import SqlError

@@ -40,8 +40,8 @@ def run_shell(url: str, *, statements: tuple[str, ...], file: IO[bytes] | None, 
     from dsdb.cli.shell.runner import Shell, standard_streams
     from dsdb.cli.shell.script_text import script_lines
     from dsdb.cli.shell.statement_text import QuitShell, describe_error
-    from dsdb.driver.errors import Error
     from dsdb.driver.target import parse_target
+    from dsdb.errors import Error
 
     out, err = standard_streams()
     try:

@@ -12,7 +12,7 @@ from prompt_toolkit.document import Document
 from dsdb.cli.shell.runner import Shell
 from dsdb.cli.shell.statement_help import OUTLINES
 from dsdb.cli.shell.statement_text import StatementSplitter
-from dsdb.driver.errors import Error
+from dsdb.errors import Error
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
 from dsdb.sql.text.names import name_parts, quoted_name, quoted_text
 from dsdb.sql.text.scanner import Kind, replaced

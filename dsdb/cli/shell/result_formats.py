@@ -18,7 +18,7 @@ import msgspec
 from dsdb.cli.shell.pager import pager_command, write_paged
 from dsdb.cli.shell.plan_tree import PLAN_COLUMN, write_plan
 from dsdb.cli.shell.short_view import GAP, LAST_ROWS, SHORT_ROWS_MAX, shorten, with_gaps
-from dsdb.driver.files.writing import json_value
+from dsdb.files.writing import json_value
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import TEXT
 from dsdb.sql.types.text_format import format_text

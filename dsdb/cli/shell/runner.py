@@ -20,9 +20,9 @@ from dsdb.cli.shell.statement_text import BackslashCommand, QuitShell, Statement
 from dsdb.cli.shell.variables import fill_in
 from dsdb.driver.connection import Connection
 from dsdb.driver.copying import is_copy, read_copy, run_copy
-from dsdb.driver.errors import Error
 from dsdb.driver.results import Inline, Streamed
 from dsdb.driver.target import Target
+from dsdb.errors import Error
 from dsdb.protocol.datums import row_datums
 from dsdb.protocol.messages import Column
 

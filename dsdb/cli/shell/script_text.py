@@ -5,8 +5,8 @@ import io
 from collections.abc import Iterator
 from typing import IO
 
-from dsdb.driver.errors import DataError
-from dsdb.driver.files.encodings import UTF8, encoding_of
+from dsdb.errors import DataError
+from dsdb.files.encodings import UTF8, encoding_of
 
 _WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _HINT = "Give its encoding: --encoding windows-1252 is what Windows uses in western Europe and America."

@@ -3,7 +3,7 @@
 import re
 from typing import NamedTuple
 
-from dsdb.driver.errors import Error
+from dsdb.errors import Error
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.scanner import after_comments, first_part, is_in_body
 

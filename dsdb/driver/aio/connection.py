@@ -24,12 +24,12 @@ from dsdb.driver.aio.greenlets import AsyncIo, in_greenlet
 from dsdb.driver.aio.notifications import AsyncNotifies
 from dsdb.driver.connection import Connection
 from dsdb.driver.embedded import EmbeddedNode, open_node
-from dsdb.driver.errors import SerializationFailure
 from dsdb.driver.frames.change_stream import ChangeStream, check_name
 from dsdb.driver.notifications.waiting import NotifyLimit
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.retries import RUN_ATTEMPTS_MAX, pauses
 from dsdb.driver.target import Target, target_of
+from dsdb.errors import SerializationFailure
 from dsdb.sql.ports.transaction_status import TransactionStatus
 
 T = TypeVar("T")

@@ -6,8 +6,8 @@ frame.to_sql("t", connection.adbc)                Cursor.adbc_ingest
 
 from typing import TYPE_CHECKING, Any, Protocol
 
-from dsdb.driver.errors import NotSupportedError
 from dsdb.driver.frames.data_frames import library
+from dsdb.errors import NotSupportedError
 
 if TYPE_CHECKING:
     import pyarrow as pa

@@ -18,7 +18,7 @@ from collections.abc import Generator, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from dsdb.driver.errors import Error, OperationalError, error_of
+from dsdb.errors import Error, OperationalError, error_of
 
 if TYPE_CHECKING:
     import pyarrow as pa

@@ -20,8 +20,8 @@ from decimal import Decimal
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
-from dsdb.driver.errors import DataError
 from dsdb.driver.values import Shape
+from dsdb.errors import DataError
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import DAY_MICROSECONDS
 

@@ -11,9 +11,9 @@ from collections.abc import Callable, Sequence
 from types import FunctionType, NoneType
 from typing import Any
 
-from dsdb.driver.errors import ProgrammingError
 from dsdb.driver.functions.hints import Hint, read_hint
 from dsdb.driver.functions.shipping import source_with_uses
+from dsdb.errors import ProgrammingError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.text.names import name_parts, quoted_name
 

@@ -7,7 +7,7 @@ import typing
 import uuid
 from typing import Annotated, Any, NamedTuple
 
-from dsdb.driver.errors import ProgrammingError
+from dsdb.errors import ProgrammingError
 
 
 class Hint(NamedTuple):

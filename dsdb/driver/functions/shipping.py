@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
-from dsdb.driver.errors import ProgrammingError
+from dsdb.errors import ProgrammingError
 
 SOURCE_CHARS_MAX = 1 << 18
 """Each query sends its functions to the nodes that run it."""

@@ -3,7 +3,7 @@
 from collections import deque
 from typing import NamedTuple
 
-from dsdb.driver.errors import OperationalError
+from dsdb.errors import OperationalError
 from dsdb.protocol.messages import Listening, Notification
 
 BACKLOG_BYTES_MAX = 64 << 20

@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from dsdb.driver.adapt import dump_parameters
-from dsdb.driver.errors import Error
 from dsdb.driver.outcomes import not_encodable
+from dsdb.errors import Error
 
 
 def of_row(error: Error, number: int) -> Error:

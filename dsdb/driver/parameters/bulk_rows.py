@@ -17,8 +17,8 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from dsdb.driver.adapt import json_text, plain_value
-from dsdb.driver.errors import DatabaseError
 from dsdb.driver.statement_text import InsertText
+from dsdb.errors import DatabaseError
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 if TYPE_CHECKING:

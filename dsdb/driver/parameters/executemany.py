@@ -15,11 +15,11 @@ import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
-from dsdb.driver.errors import DatabaseError, Error, ProgrammingError
 from dsdb.driver.parameters import bulk_rows
 from dsdb.driver.parameters.bad_rows import name_bad_row, of_row
 from dsdb.driver.parameters.pipelines import CHUNK_ROWS, Runs, pipelines
 from dsdb.driver.statement_text import InsertText, insert_of_rows, insert_text, is_pipelined
+from dsdb.errors import DatabaseError, Error, ProgrammingError
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import SqlType
 

@@ -16,8 +16,8 @@ from datetime import date, datetime
 from decimal import Decimal
 from typing import Any, TypeAlias
 
-from dsdb.driver.errors import ProgrammingError
 from dsdb.driver.parameters.bad_rows import of_row
+from dsdb.errors import ProgrammingError
 from dsdb.sql.text.scanner import substituted
 
 _PLACEHOLDER = re.compile(r"(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\w+)\)s")

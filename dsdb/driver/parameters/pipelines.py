@@ -14,9 +14,9 @@ from typing import Any
 import msgspec
 
 from dsdb.driver.adapt import dump_rows
-from dsdb.driver.errors import DatabaseError
 from dsdb.driver.outcomes import encode_execute
 from dsdb.driver.wire import Wire
+from dsdb.errors import DatabaseError
 from dsdb.protocol.messages import Execute
 from dsdb.sql.ports.transaction_status import Begin
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from dsdb.driver.files.writing import JsonLinesWriter, json_value
+from dsdb.files.writing import JsonLinesWriter, json_value
 from dsdb.jobs.change_feeds.rounds import RefusedError, Round
 
 ROWS = 1_000

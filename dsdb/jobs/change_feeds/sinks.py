@@ -17,11 +17,11 @@ from typing import Any, Protocol
 
 import pyarrow as pa
 
-from dsdb.driver.errors import DatabaseError
-from dsdb.driver.files.folders import Folder
-from dsdb.driver.files.locations import url_parts
-from dsdb.driver.files.options import FileOptions
-from dsdb.driver.files.writing import PARTIAL, created, writer_of
+from dsdb.errors import DatabaseError
+from dsdb.files.folders import Folder
+from dsdb.files.locations import url_parts
+from dsdb.files.options import FileOptions
+from dsdb.files.writing import PARTIAL, created, writer_of
 from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError

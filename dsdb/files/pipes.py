@@ -5,8 +5,8 @@ import io
 import shutil
 from typing import IO, Any
 
-from dsdb.driver.errors import DataError, ProgrammingError
-from dsdb.driver.files.writing import Sink
+from dsdb.errors import DataError, ProgrammingError
+from dsdb.files.writing import Sink
 
 _CHARACTERS = 1 << 20
 

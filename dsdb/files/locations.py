@@ -19,8 +19,8 @@ from urllib.parse import quote, unquote
 
 import msgspec
 
-from dsdb.driver.errors import DatabaseError, NotSupportedError, OperationalError
-from dsdb.driver.files.object_stores.clients import client_of
+from dsdb.errors import DatabaseError, NotSupportedError, OperationalError
+from dsdb.files.object_stores.clients import client_of
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.storage.errors import full_disk_reason
 

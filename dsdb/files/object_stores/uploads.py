@@ -10,8 +10,8 @@ import tempfile
 from collections.abc import Iterator
 from typing import IO, Any
 
-from dsdb.driver.files.locations import NO_BUCKET, Location, compressed
-from dsdb.driver.files.object_stores.clients import may_create_bucket
+from dsdb.files.locations import NO_BUCKET, Location, compressed
+from dsdb.files.object_stores.clients import may_create_bucket
 
 SPOOLED_BYTES = 16 << 20
 """Smaller files wait in memory."""

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import pyarrow as pa
 
-from dsdb.driver.errors import DatabaseError, NotSupportedError, error_of
-from dsdb.driver.files.batch_pieces import cut
-from dsdb.driver.files.containers import text_of
-from dsdb.driver.files.locations import Location
-from dsdb.driver.files.writing import Sink
+from dsdb.errors import DatabaseError, NotSupportedError, error_of
+from dsdb.files.batch_pieces import cut
+from dsdb.files.containers import text_of
+from dsdb.files.locations import Location
+from dsdb.files.writing import Sink
 from dsdb.protocol.messages import Column
 from dsdb.protocol.postgres.copy_rows import PART_BYTES, RowReader, RowWriter
 from dsdb.sql.errors import SqlError

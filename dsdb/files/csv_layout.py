@@ -14,10 +14,10 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdb.driver.errors import DataError, ProgrammingError
-from dsdb.driver.files.csv_grammar import CsvForm, Field, QuoteError, fields, records
-from dsdb.driver.files.options import FileOptions
-from dsdb.driver.files.text_pieces import quote_fault
+from dsdb.errors import DataError, ProgrammingError
+from dsdb.files.csv_grammar import CsvForm, Field, QuoteError, fields, records
+from dsdb.files.options import FileOptions
+from dsdb.files.text_pieces import quote_fault
 from dsdb.sql.text.plurals import counted
 
 _CANDIDATES = (b",", b";", b"\t", b"|")

@@ -12,8 +12,8 @@ import codecs
 import re
 from typing import Protocol
 
-from dsdb.driver.errors import DataError, ProgrammingError
-from dsdb.driver.files.locations import unreachable
+from dsdb.errors import DataError, ProgrammingError
+from dsdb.files.locations import unreachable
 
 UTF8 = "utf-8"
 _FIRST_ROWS_BYTES_MAX = 64 << 20

@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from dsdb.driver.files.csv_grammar import CsvForm
-from dsdb.driver.files.encodings import Utf8Stream
-from dsdb.driver.files.text_pieces import Buffer, Piece, Record, parsed
+from dsdb.files.csv_grammar import CsvForm
+from dsdb.files.encodings import Utf8Stream
+from dsdb.files.text_pieces import Buffer, Piece, Record, parsed
 
 if TYPE_CHECKING:
     import pyarrow as pa

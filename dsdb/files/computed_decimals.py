@@ -16,7 +16,7 @@ from decimal import ROUND_HALF_UP, Context, Decimal
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from dsdb.driver.errors import DataError
+from dsdb.errors import DataError
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import COMPUTED_NUMERIC
 

@@ -8,7 +8,7 @@ import re
 from decimal import Decimal
 from typing import TYPE_CHECKING
 
-from dsdb.driver.files.options import FileOptions
+from dsdb.files.options import FileOptions
 from dsdb.sql.types.sql_type import SqlType
 
 if TYPE_CHECKING:

@@ -15,16 +15,16 @@ import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from dsdb.driver.errors import DataError, ProgrammingError
-from dsdb.driver.files.batch_pieces import cut
-from dsdb.driver.files.local_formats import dates, grouped, numbers
-from dsdb.driver.files.locations import Location
-from dsdb.driver.files.options import FileOptions
-from dsdb.driver.files.row_warnings import Spellings, last_row_doubt, text_doubt
-from dsdb.driver.files.text_files import TextFile, check_column_names
-from dsdb.driver.files.text_pieces import Fault, Piece
-from dsdb.driver.files.text_values import NOT_NULL, WantedColumn, parse_column
-from dsdb.driver.files.type_inference import ColumnType
+from dsdb.errors import DataError, ProgrammingError
+from dsdb.files.batch_pieces import cut
+from dsdb.files.local_formats import dates, grouped, numbers
+from dsdb.files.locations import Location
+from dsdb.files.options import FileOptions
+from dsdb.files.row_warnings import Spellings, last_row_doubt, text_doubt
+from dsdb.files.text_files import TextFile, check_column_names
+from dsdb.files.text_pieces import Fault, Piece
+from dsdb.files.text_values import NOT_NULL, WantedColumn, parse_column
+from dsdb.files.type_inference import ColumnType
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import TEXT
 

@@ -12,9 +12,9 @@ Invariants:
 import re
 from collections.abc import Sequence
 
-from dsdb.driver.errors import ProgrammingError
-from dsdb.driver.files.csv_grammar import CsvForm
-from dsdb.driver.files.csv_layout import first_rows
+from dsdb.errors import ProgrammingError
+from dsdb.files.csv_grammar import CsvForm
+from dsdb.files.csv_layout import first_rows
 from dsdb.sql.types.sql_type import SqlType
 
 _SAMPLE_BYTES = 1 << 20

@@ -8,11 +8,11 @@ import re
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
-from dsdb.driver.files.local_formats import to_sql_format
-from dsdb.driver.files.options import FileOptions
-from dsdb.driver.files.text_pieces import Piece, Record
-from dsdb.driver.files.text_values import WantedColumn, parse_column
-from dsdb.driver.files.type_inference import ColumnType, time_type
+from dsdb.files.local_formats import to_sql_format
+from dsdb.files.options import FileOptions
+from dsdb.files.text_pieces import Piece, Record
+from dsdb.files.text_values import WantedColumn, parse_column
+from dsdb.files.type_inference import ColumnType, time_type
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 if TYPE_CHECKING:

@@ -14,10 +14,10 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
-from dsdb.driver.files.locations import Location, unreachable
-from dsdb.driver.files.object_stores.uploads import uploaded
-from dsdb.driver.files.options import FileOptions
-from dsdb.driver.files.sheets import SheetWriter
+from dsdb.files.locations import Location, unreachable
+from dsdb.files.object_stores.uploads import uploaded
+from dsdb.files.options import FileOptions
+from dsdb.files.sheets import SheetWriter
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.builtin.vectors import vector_type

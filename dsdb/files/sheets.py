@@ -23,10 +23,10 @@ from contextlib import contextmanager
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
-from dsdb.driver.errors import DatabaseError, DataError, ProgrammingError
-from dsdb.driver.files.containers import seekable
-from dsdb.driver.files.locations import Location
-from dsdb.driver.files.options import FileOptions
+from dsdb.errors import DatabaseError, DataError, ProgrammingError
+from dsdb.files.containers import seekable
+from dsdb.files.locations import Location
+from dsdb.files.options import FileOptions
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import SqlType, TypeName
 

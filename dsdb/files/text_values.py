@@ -7,9 +7,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dsdb.driver.files.local_formats import ambiguity, hint_of, to_sql_format, whole_numbers
-from dsdb.driver.files.options import FileOptions
-from dsdb.driver.files.text_pieces import Fault
+from dsdb.files.local_formats import ambiguity, hint_of, to_sql_format, whole_numbers
+from dsdb.files.options import FileOptions
+from dsdb.files.text_pieces import Fault
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 if TYPE_CHECKING:

@@ -14,12 +14,12 @@ Not here: finding files (`locations`), compressions and archives (`containers`),
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from dsdb.driver.errors import DataError
-from dsdb.driver.files.containers import content_of, seekable
-from dsdb.driver.files.locations import Location, known_fault
-from dsdb.driver.files.options import FORMATS, TEXT_FORMATS, FileOptions, format_of, options_of
-from dsdb.driver.files.predicate_pushdown import Condition, filter_of
-from dsdb.driver.files.type_inference import ColumnType
+from dsdb.errors import DataError
+from dsdb.files.containers import content_of, seekable
+from dsdb.files.locations import Location, known_fault
+from dsdb.files.options import FORMATS, TEXT_FORMATS, FileOptions, format_of, options_of
+from dsdb.files.predicate_pushdown import Condition, filter_of
+from dsdb.files.type_inference import ColumnType
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -47,7 +47,7 @@ def reader_of(
     import pyarrow as pa
 
     if options.format in TEXT_FORMATS:
-        from dsdb.driver.files.text_rows import inferred_source
+        from dsdb.files.text_rows import inferred_source
 
         source = inferred_source(files, options, columns)
         return pa.RecordBatchReader.from_batches(source.arrow_schema, source.pieces())

@@ -23,9 +23,9 @@ from typing import IO, Any, cast
 
 import msgspec
 
-from dsdb.driver.errors import DataError, NotSupportedError, OperationalError, ProgrammingError
-from dsdb.driver.files.locations import Location, files_of, folders_of, unreachable
-from dsdb.driver.files.object_stores.downloads import Download
+from dsdb.errors import DataError, NotSupportedError, OperationalError, ProgrammingError
+from dsdb.files.locations import Location, files_of, folders_of, unreachable
+from dsdb.files.object_stores.downloads import Download
 
 _HEAD_BYTES = 512
 _LAYERS_MAX = 3

@@ -6,10 +6,10 @@ from typing import TypeVar
 
 import msgspec
 
-from dsdb.driver.errors import ProgrammingError
-from dsdb.driver.files.containers import format_in
-from dsdb.driver.files.encodings import encoding_of
-from dsdb.driver.files.locations import Location, compressed, public_name
+from dsdb.errors import ProgrammingError
+from dsdb.files.containers import format_in
+from dsdb.files.encodings import encoding_of
+from dsdb.files.locations import Location, compressed, public_name
 
 T = TypeVar("T")
 

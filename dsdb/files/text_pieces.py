@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from dsdb.driver.errors import DataError
-from dsdb.driver.files.csv_grammar import CsvForm, QuoteError, fields, plain, records, width_of
-from dsdb.driver.files.encodings import Utf8Stream
+from dsdb.errors import DataError
+from dsdb.files.csv_grammar import CsvForm, QuoteError, fields, plain, records, width_of
+from dsdb.files.encodings import Utf8Stream
 
 if TYPE_CHECKING:
     import pyarrow as pa

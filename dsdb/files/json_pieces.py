@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from dsdb.driver.files.encodings import Utf8Stream
-from dsdb.driver.files.text_pieces import Buffer, Fault, Piece, Record
+from dsdb.files.encodings import Utf8Stream
+from dsdb.files.text_pieces import Buffer, Fault, Piece, Record
 
 _decode = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _decode_text = msgspec.json.Decoder(str).decode

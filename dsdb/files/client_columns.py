@@ -14,8 +14,8 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from dsdb.driver.errors import DataError
-from dsdb.driver.files.computed_decimals import WIDE_DIGITS_MAX, with_decimals
+from dsdb.errors import DataError
+from dsdb.files.computed_decimals import WIDE_DIGITS_MAX, with_decimals
 from dsdb.protocol.messages import Column
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.builtin.arrays import has_list_items

@@ -6,17 +6,17 @@ Not here: the columns of the table (`copying`) and types (`text_rows`, `type_inf
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from dsdb.driver.errors import DataError, ProgrammingError
-from dsdb.driver.files.containers import text_of
-from dsdb.driver.files.csv_layout import CsvLayout, layout_of
-from dsdb.driver.files.encodings import Utf8Stream
-from dsdb.driver.files.json_pieces import JsonPieces
-from dsdb.driver.files.locations import Location
-from dsdb.driver.files.options import FileOptions
-from dsdb.driver.files.pg_text import PgTextPieces
-from dsdb.driver.files.sheets import SheetText
-from dsdb.driver.files.text_pieces import BLOCK_BYTES, CsvPieces, Fault, Piece
-from dsdb.driver.files.text_values import ENCODING_HINT
+from dsdb.errors import DataError, ProgrammingError
+from dsdb.files.containers import text_of
+from dsdb.files.csv_layout import CsvLayout, layout_of
+from dsdb.files.encodings import Utf8Stream
+from dsdb.files.json_pieces import JsonPieces
+from dsdb.files.locations import Location
+from dsdb.files.options import FileOptions
+from dsdb.files.pg_text import PgTextPieces
+from dsdb.files.sheets import SheetText
+from dsdb.files.text_pieces import BLOCK_BYTES, CsvPieces, Fault, Piece
+from dsdb.files.text_values import ENCODING_HINT
 
 if TYPE_CHECKING:
     import pyarrow as pa

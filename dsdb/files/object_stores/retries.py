@@ -12,8 +12,8 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from typing import TypeVar
 
-from dsdb.driver.errors import OperationalError
-from dsdb.driver.files.locations import NO_ANSWER
+from dsdb.errors import OperationalError
+from dsdb.files.locations import NO_ANSWER
 
 T = TypeVar("T")
 
