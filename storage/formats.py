@@ -8,7 +8,7 @@ type in a message, a log or a row.  So a new request gets a method of its own (`
 
     constant   format                                            module that checks it
     STORE      keys, rows and Raft log of a data directory       `dsdb.store.identity`
-    BLOCK      columnar blocks within a store                    `dsdb.storage.columnar.blocks.directory_entry`
+    BLOCK      columnar blocks within a store                    `dsdb.storage.columnar.format.directory_entry`
     STORE_KEY  the encrypted key of a store's files                 `dsdb.storage.encryption.store_key`
     DUMP       the directory that `dsdb dump` writes             `dsdb.cli.dump`
     BACKUP     the directory that BACKUP writes                  `dsdb.backup.manifest`

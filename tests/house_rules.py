@@ -124,11 +124,11 @@ PURE = (
         "dsdb.store.concurrency.lock_table",
         "dsdb.store.concurrency.timestamp_cache",
         "dsdb.store.concurrency.wait_graph",
-        "dsdb.store.leases.liveness",
-        "dsdb.store.requests.evaluate",
+        "dsdb.store.shared.liveness",
+        "dsdb.store.evaluation.evaluate",
     ),
-    *("dsdb.store.replica.state_machine", "dsdb.store.replica.txn_effects", "dsdb.store.replica.commands", "dsdb.store.store_messages"),
-    *("dsdb.store.transactions.intents", "dsdb.store.transactions.txn_records", "dsdb.store.transactions.volatile_txn_state"),
+    *("dsdb.store.state.state_machine", "dsdb.store.state.commands", "dsdb.store.shared.messages"),
+    *("dsdb.store.evaluation.intents", "dsdb.store.state.txn_records", "dsdb.store.replica.volatile_txn_state"),
 )
 """Cores without I/O.  They get time and randomness as arguments."""
 IMPURE_MODULES = {"asyncio", "logging", "secrets", "socket", "threading", "time", "trio"}
@@ -306,8 +306,8 @@ def imports_have_no_circle(tree: Tree) -> Iterator[Fault]:
 
 
 def sibling_folders_have_no_circle(tree: Tree) -> Iterator[Fault]:
-    """No two folders of `sql` with the same parent import each other, not even through a third."""
-    folders = {source.module: source.path.split("/")[:-1] for source in tree.sources if source.path.startswith("sql/")}
+    """No two source folders with the same parent import each other, not even through a third."""
+    folders = {source.module: source.path.split("/")[:-1] for source in tree.sources if source.is_product}
     graph: dict[str, dict[str, Source]] = {}
     for source in tree.sources:
         here = folders.get(source.module, [])

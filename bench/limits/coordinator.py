@@ -21,7 +21,7 @@ from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId
 from dsdb.rpc import NotSent
 from dsdb.storage.keys import index_prefix
-from dsdb.store.load.replica_reports import ReplicaReport, StoreReport
+from dsdb.store.reports.replica_reports import ReplicaReport, StoreReport
 
 SIZES = ((9, 1_000), (9, 10_000), (99, 100_000))
 ZONES = 3

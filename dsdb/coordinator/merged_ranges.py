@@ -8,7 +8,7 @@ from bisect import bisect_left, insort
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId
-from dsdb.store.replica.merging import is_absorbed
+from dsdb.store.state.merging import is_absorbed
 
 
 class MergedRanges:

@@ -32,9 +32,9 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import SYSTEM_END, meta_key
-from dsdb.store.load.cold_ranges import ColdRange
 from dsdb.store.load.range_settings import SplitLimits
-from dsdb.store.replica.merge import CONTENTS_BYTES_MAX
+from dsdb.store.range_changes.merge import CONTENTS_BYTES_MAX
+from dsdb.store.reports.cold_ranges import ColdRange
 from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.coordinator")

@@ -4,7 +4,7 @@
                                       └── any error: give up, unfreeze, forget ──┘                        │
                                                          forget ◀─ all replicas of the merged range have it ┘
 
-`dsdb.kv.merge_requests` says why each step is safe, `dsdb.store.replica.merge` what it does.
+`dsdb.kv.merge_requests` says why each step is safe, `dsdb.store.range_changes.merge` what it does.
 
 Invariants:
 - A range is frozen for as long as a few messages take.  If the node that merges it dies, another one ends the attempt after PATIENCE_S.

@@ -12,7 +12,7 @@ Invariants:
   that are not newcomers, so that several newcomers may leave at the same time.
 - The system range never moves to a newcomer for a better distribution, because every statement needs it.
 
-A plan is old when it is carried out, so the leaseholder checks again what it can see (`dsdb/store/snapshots/replica_changes.py`).
+A plan is old when it is carried out, so the leaseholder checks again what it can see (`dsdb/store/range_changes/replica_changes.py`).
 
 Not here: which change would be useful (`repair`, `balance`, `scatter`).
 """

@@ -26,8 +26,8 @@ from dsdb.kv.ids import RangeId
 from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
-from dsdb.store.load.range_load import LoadWatch, SplitCandidate
 from dsdb.store.load.range_settings import SplitLimits, StoredSettings
+from dsdb.store.reports.range_load import LoadWatch, SplitCandidate
 
 log = logging.getLogger("dsdb.coordinator")
 

@@ -27,7 +27,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.store.load.replica_reports import NOT_REPORTED, ReplicaReport, StoreReport
+from dsdb.store.reports.replica_reports import NOT_REPORTED, ReplicaReport, StoreReport
 
 log = logging.getLogger("dsdb.coordinator")
 

@@ -23,7 +23,7 @@ import trio
 
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.sql.ports.table_scan import ColumnBound, TableScan
-from dsdb.storage.columnar.blocks.directory_entry import Bounds
+from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.nearest.search import Search
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns, Step

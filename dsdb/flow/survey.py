@@ -36,7 +36,7 @@ from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statistics.gathering import Effort, Gathering, TablePart
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, Zone, ZoneBound
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, Zone, ZoneBound
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import EXACT, field_name
 from dsdb.storage.keys import Span, key_after

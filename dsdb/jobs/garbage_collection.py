@@ -5,7 +5,7 @@
 Invariants:
 - `version_holds` chooses the threshold.
 - A range without writes costs nothing.  Under steady writes a range is collected once in `version_age`; a burst as soon as it is that old.
-- Writes from before a restart or a split count too (`dsdb.store.maintenance.old_versions`).
+- Writes from before a restart or a split count too (`dsdb.store.reports.old_versions`).
 """
 
 import logging
@@ -24,7 +24,7 @@ from dsdb.kv.requests import CollectGarbageReply, CollectGarbageRequest, Reply, 
 from dsdb.oracle import OracleClient
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
-from dsdb.store.maintenance.old_versions import OldVersions
+from dsdb.store.reports.old_versions import OldVersions
 
 log = logging.getLogger("dsdb.jobs")
 

@@ -82,7 +82,7 @@ class FrozenContents(msgspec.Struct, frozen=True, array_like=True):
     threshold: Timestamp
     size_bytes: int
     chunks: tuple[bytes, ...]
-    """As in a Raft snapshot (`dsdb.store.snapshots.chunks`)."""
+    """As in a Raft snapshot (`dsdb.store.state.chunks`)."""
 
 
 class ReadFrozenRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -7,7 +7,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.rpc import Peers
 from dsdb.sql.ports.transactions import FREE_SPACE_HINT
-from dsdb.store.leases.disk_health import DiskState
+from dsdb.store.shared.disk_health import DiskState
 from dsdb.store.store import Store
 
 _CAUSES = {

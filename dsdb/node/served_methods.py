@@ -35,8 +35,8 @@ from dsdb.oracle.server import serve_timestamps
 from dsdb.ranges import CHANGES_CALL, KV_CALL
 from dsdb.rpc import Declined
 from dsdb.store.requests.read_ahead import ReadAheadServer
+from dsdb.store.shared.messages import SnapshotHeader, TransportError
 from dsdb.store.store import Store
-from dsdb.store.store_messages import SnapshotHeader, TransportError
 from dsdb.txn.cleanup.after_commit import HURRY
 from dsdb.txn.locking.deadlocks import WAITS
 from dsdb.txn.notifications.sending import ANNOUNCE

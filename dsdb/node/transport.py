@@ -6,7 +6,7 @@ import msgspec
 
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
-from dsdb.store.store_messages import SnapshotHeader, StoreFrame, TransportError
+from dsdb.store.shared.messages import SnapshotHeader, StoreFrame, TransportError
 
 
 class SnapshotInstalled(msgspec.Struct, frozen=True, array_like=True):

@@ -4,7 +4,7 @@
         ▲                       │                       │                   │
         └── a leader, a newer term, a lost vote ────────┴── transfer, no quorum, removed, newer term
 
-Stores promise each other support for a limited time (`dsdb.store.leases.liveness`).  While a store's promise to a leader's store holds, its
+Stores promise each other support for a limited time (`dsdb.store.shared.liveness`).  While a store's promise to a leader's store holds, its
 replica helps to elect no other leader.
 
 Invariants:

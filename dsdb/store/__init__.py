@@ -3,16 +3,23 @@
     serve(request) ─▶ lease ─▶ latches ─▶ evaluate ─▶ propose ─▶ Raft loop: write ▸ sync ▸ apply ─▶ reply
     receive(frame) ─────────────────────────────────▶ step ────▶     "
 
-    store.py        the public class; start here
-    requests/       what a leaseholder checks before it answers or proposes
-    replica/        one copy of a range: log, stored state, commands, splits
-    raft_loop/      ticks all Raft groups, and writes, syncs, sends and applies for them
+A folder imports only folders that are listed below it:
+
+    store.py        the public class; start here.  `peer_inbox` dispatches the frames of other stores
+    maintenance/    folding, consistency checks, repair, recovery of a lost quorum
+    reports/        what the coordinator and garbage collection learn: load, candidates for splits and merges, old versions
+    range_changes/  splits, merges and changes of replicas
+    snapshots/      sends and receives Raft snapshots
+    leases/         the ticker, and the tasks that begin, use and give up leases
+    raft_loop/      writes, syncs, sends and applies for all Raft groups
+    requests/       takes a request through lease, latches and proposal: the waits
+    transactions/   resolves conflicts with intents, and cleans up after commits
+    evaluation/     turns a request into a reply or a command, without a wait
+    replica/        one copy of a range: Raft core, log, lease and proposals
+    load/           the size and load of one range, and their limits
+    shared/         what all replicas of a store share: ports, messages, liveness, disk health
+    state/          the replicated state of a range, its commands, and the state machine
     concurrency/    latches, row locks and the timestamp cache
-    leases/         store liveness, closed timestamps, low waters
-    transactions/   intents and transaction records
-    snapshots/      Raft snapshots and changes of replicas
-    load/           size and load of ranges, split candidates, reports
-    maintenance/    folding, checks, repair, recovery of a lost quorum
 
 Invariants:
 - Every decision of a replica rests on state in the engine, or on state that may be lost without harm (latches, timestamp cache, promises).
@@ -21,10 +28,10 @@ Invariants:
 """
 
 from dsdb.store.identity import StoreIdentity, read_identity
-from dsdb.store.requests.snapshot_scan import SnapshotScan
+from dsdb.store.shared.messages import SnapshotHeader, StoreFrame, TimestampSource, Transport, TransportError
+from dsdb.store.shared.snapshot_scan import SnapshotScan
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig
-from dsdb.store.store_messages import SnapshotHeader, StoreFrame, TimestampSource, Transport, TransportError
 
 __all__ = [
     "SnapshotHeader",

@@ -1,4 +1,4 @@
-"""The identity of a store: written once into its directory, and checked at every open.
+"""The identity of a store: written once into its directory, and checked at every open.  `create_store` writes a new store.
 
 Invariants:
 - An identity never changes, except that its format is raised when the cluster begins to use a newer one.
@@ -7,12 +7,19 @@ Invariants:
 
 import msgspec
 
-from dsdb.kv.ids import NodeId, StoreId
-from dsdb.storage import formats
+from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
+from dsdb.kv.ids import FIRST_TABLE_RANGE, SYSTEM_RANGE, NodeId, StoreId
+from dsdb.raft.messages import HardState, Membership, ReplicaId
+from dsdb.storage import formats, mvcc
 from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
 from dsdb.storage.errors import StoreFormatError
+from dsdb.storage.keys import KEY_MAX, KEY_MIN, SYSTEM_END, Span, meta_key
+from dsdb.storage.timestamp import Timestamp
+from dsdb.store.state.stored_state import INITIAL_INDEX, INITIAL_TERM, Applied, ReplicatedState, encode_descriptor, put_new_replica
 
 _IDENTITY_KEY = b"\x01identity"
+BOOTSTRAP_TS = Timestamp(1)
+"""The timestamp of a new cluster's first entries: below every issued one."""
 
 
 class StoreIdentity(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,3 +90,20 @@ def check_identity(engine: Engine, identity: StoreIdentity) -> None:
     """Check that an engine belongs to a store.  Raises StoreFormatError."""
     if read_identity(engine) != identity:
         raise StoreFormatError(f"the engine does not belong to store {identity.store_id} of cluster {identity.cluster_id}")
+
+
+def create_store(engine: Engine, identity: StoreIdentity, *, first: bool) -> None:
+    """Write a store into an empty engine, durably.  first: also the two initial ranges."""
+    batch = engine.new_batch()
+    write_identity(engine, batch, identity)
+    if first:
+        replica = ReplicaDescriptor(ReplicaId(1), identity.node_id, identity.store_id)
+        spans = {SYSTEM_RANGE: Span(KEY_MIN, SYSTEM_END), FIRST_TABLE_RANGE: Span(SYSTEM_END, KEY_MAX)}
+        for range_id, span in spans.items():
+            descriptor = RangeDescriptor(range_id, span.start, span.end, 1, (replica,), ReplicaId(2))
+            state = ReplicatedState(descriptor=descriptor, membership=Membership(voters=(ReplicaId(1),)), mark=BOOTSTRAP_TS)
+            start = HardState(term=INITIAL_TERM, commit=INITIAL_INDEX)
+            put_new_replica(batch, state, Applied(INITIAL_INDEX, INITIAL_TERM, intents=0), hard_state=start)
+            mvcc.put(batch, meta_key(span.end), BOOTSTRAP_TS, encode_descriptor(descriptor))
+    engine.write(batch)
+    engine.sync()

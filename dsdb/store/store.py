@@ -14,7 +14,8 @@ Invariants:
 
 import logging
 import random
-from collections.abc import AsyncIterator, Callable, Sequence
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import NoReturn
 
 import trio
@@ -33,37 +34,44 @@ from dsdb.storage.engine.port import Engine, WriteBatch
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.store.concurrency.lock_table import LockEntry
 from dsdb.store.concurrency.wait_graph import WaitGraph
-from dsdb.store.context import StoreContext
-from dsdb.store.founding import create_store
-from dsdb.store.identity import StoreIdentity, check_identity
+from dsdb.store.evaluation.evaluate import EvaluationBlocked, Started
+from dsdb.store.identity import StoreIdentity, check_identity, create_store
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
-from dsdb.store.leases.closed_timestamps import ClosedTimestampReceiver
-from dsdb.store.leases.disk_health import DiskState
 from dsdb.store.leases.intent_scanner import IntentScanner
-from dsdb.store.leases.liveness import Liveness
 from dsdb.store.leases.lock_handover import LockHandover
 from dsdb.store.leases.low_water import LowWaterFetcher
-from dsdb.store.load.range_load import LoadWatch
-from dsdb.store.load.replica_reports import ReplicaReporter
+from dsdb.store.leases.ticker import PERIOD_BITS, Ticker
 from dsdb.store.maintenance.consistency_check import ConsistencyChecker
 from dsdb.store.maintenance.disk_reclaim import DiskReclaim
 from dsdb.store.maintenance.folding import Folding
-from dsdb.store.maintenance.old_versions import OldVersions
 from dsdb.store.maintenance.quorum_recovery import QuorumRecovery
 from dsdb.store.maintenance.replica_repair import ReplicaRepair
-from dsdb.store.raft_loop.events import LoopEvents
-from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.raft_loop.peer_inbox import Inbox
-from dsdb.store.raft_loop.ticker import PERIOD_BITS, Ticker
-from dsdb.store.replica.commands import ChecksumCommand, MergeCommand, SplitCommand
-from dsdb.store.replica.leaseholder import count_held
-from dsdb.store.replica.merge import RangeMerger
-from dsdb.store.replica.merging import is_frozen
+from dsdb.store.peer_inbox import Inbox
+from dsdb.store.raft_loop.loop import LoopEvents, RaftLoop
+from dsdb.store.range_changes.merge import RangeMerger
+from dsdb.store.range_changes.replica_changes import MembershipChanges
+from dsdb.store.range_changes.split import RangeSplitter
+from dsdb.store.replica.leaseholder import count_held, list_locks
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.split import RangeSplitter
-from dsdb.store.replica.stored_state import (
+from dsdb.store.reports.old_versions import OldVersions
+from dsdb.store.reports.range_load import LoadWatch
+from dsdb.store.reports.replica_reports import ReplicaReporter, ReplicaStatus, status_of
+from dsdb.store.requests.describe import describe
+from dsdb.store.requests.request_server import RequestServer
+from dsdb.store.shared.closed_timestamps import ClosedTimestampReceiver
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.disk_health import DiskState
+from dsdb.store.shared.liveness import Liveness
+from dsdb.store.shared.messages import SnapshotHeader, StoreFrame, TimestampSource, Transport, TxnPusher
+from dsdb.store.shared.snapshot_scan import SnapshotScan
+from dsdb.store.snapshots.receiver import SnapshotReceiver, finish_installations
+from dsdb.store.snapshots.sender import SnapshotSender
+from dsdb.store.state.commands import ChecksumCommand, MergeCommand, SplitCommand
+from dsdb.store.state.merging import is_frozen
+from dsdb.store.state.stored_state import (
     ReplicaKeys,
     clear_keys,
     clear_replica,
@@ -74,23 +82,13 @@ from dsdb.store.replica.stored_state import (
     read_quarantined,
     read_replicated,
 )
-from dsdb.store.replica_views import ReplicaViews
-from dsdb.store.requests.describe import describe
-from dsdb.store.requests.evaluate import EvaluationBlocked, Started
-from dsdb.store.requests.request_server import RequestServer
-from dsdb.store.requests.snapshot_scan import SnapshotScan
-from dsdb.store.snapshots.receiver import SnapshotReceiver, finish_installations
-from dsdb.store.snapshots.replica_changes import MembershipChanges
-from dsdb.store.snapshots.sender import SnapshotSender
 from dsdb.store.store_config import StoreConfig
-from dsdb.store.store_messages import SnapshotHeader, StoreFrame, TimestampSource, Transport
 from dsdb.store.transactions.abandoned_txns import AbandonedTxns
-from dsdb.store.transactions.txn_pusher import TxnPusher
 
 log = logging.getLogger("dsdb.store")
 
 
-class Store(ReplicaViews, LoopEvents):
+class Store(LoopEvents):
     """All replicas on one disk."""
 
     def __init__(
@@ -483,7 +481,66 @@ class Store(ReplicaViews, LoopEvents):
         self.ticker.inquire(descriptor)
         self.merges.remove_absorbed(descriptor)
 
-    # ---- Views and hooks ----
+    # ---- Views of replicas, which neither wait nor change one ----
+
+    def holds_lease(self, range_id: RangeId) -> bool:
+        """Return whether this store may serve a range at this moment."""
+        replica = self._replicas.get(range_id)
+        return replica is not None and replica.holds_lease(self._context.clock.now())
+
+    def lease_term(self, range_id: RangeId) -> int | None:
+        """Return the term of the lease that this store holds now, or None."""
+        replica = self._replicas.get(range_id)
+        return replica.lease_term if replica is not None and replica.holds_lease(self._context.clock.now()) else None
+
+    def resolved_ts(self, range_id: RangeId) -> Timestamp:
+        """Return the timestamp up to which the replica here is final (rule 23): it never falls.  MIN_TIMESTAMP without a replica."""
+        replica = self._replicas.get(range_id)
+        return MIN_TIMESTAMP if replica is None else replica.resolved_ts()
+
+    def reads_past(self, range_id: RangeId, ts: Timestamp) -> bool:
+        """Return whether the replica here can answer reads of the past at `ts`, with or without the lease."""
+        replica = self._replicas.get(range_id)
+        return replica is not None and replica.reads_past(ts)
+
+    def leaseholder_hint(self, range_id: RangeId) -> StoreId | None:
+        """Return the store that probably serves a range, if a replica here knows it."""
+        replica = self._replicas.get(range_id)
+        return None if replica is None else replica.leader_store
+
+    def descriptor(self, range_id: RangeId) -> RangeDescriptor | None:
+        """Return the applied descriptor of a replica here."""
+        replica = self._replicas.get(range_id)
+        return None if replica is None else replica.descriptor
+
+    def descriptors(self) -> list[RangeDescriptor]:
+        """Return the applied descriptors of all replicas here, by range id.  May be called from another thread."""
+        return [replica.descriptor for _, replica in sorted(self._replicas.items())]
+
+    def descriptors_from(self, key: bytes) -> Iterator[RangeDescriptor]:
+        """Yield the applied descriptors of the replicas here that end after a key, by start key."""
+        if self._by_start is None:
+            self._by_start = sorted((replica.descriptor.start_key, range_id) for range_id, replica in self._replicas.items())
+        first = bisect_right(self._by_start, key, key=lambda entry: entry[0]) - 1
+        for _, range_id in map(self._by_start.__getitem__, range(max(first, 0), len(self._by_start))):
+            if (descriptor := self.descriptor(range_id)) is not None and descriptor.end_key > key:
+                yield descriptor
+
+    def live_leaseholder_hint(self, range_id: RangeId) -> StoreId | None:
+        """Return the store that probably serves a range; None also if it has been silent for as long as a promise lasts."""
+        store_id = self.leaseholder_hint(range_id)
+        is_live = store_id == self._context.store_id or (store_id is not None and self._context.liveness.promises(store_id))
+        return store_id if is_live else None
+
+    def locks(self) -> list[tuple[RangeId, LockEntry]]:
+        """Return the row locks held at this store's leaseholders, by range and key.  Times are those of the store's clock."""
+        return list_locks(list(self._replicas.values()))
+
+    def range_status(self, range_id: RangeId) -> ReplicaStatus | None:
+        """Return the state of a replica here."""
+        return None if (replica := self._replicas.get(range_id)) is None else status_of(replica, self._context.clock.now())
+
+    # ---- Hooks, and the state of the store ----
 
     def on_descriptor_applied(self, callback: Callable[[RangeDescriptor, bool], None]) -> None:
         """Call a function with every newly applied descriptor, and whether the replica here leads.  It must not block or raise."""

@@ -17,7 +17,7 @@ Invariants:
 - Every version of a key in the delta is newer than all its versions in blocks.
 - A version is stored once.  Folding, garbage collection and cutting move or remove versions in one write batch, and change no result.
 
-Folders: `blocks` is the format of one block, `scans` reads an index, `folding` writes and maintains blocks, `caches` keeps decoded data,
-`nearest` searches vectors.  Start with `blocks.directory_entry`, `blocks.block`, `scans.regions` and `folding.fold`.
+Folders: `format` encodes a block, `caches` keeps decoded data, `blocks` reads and writes one block, `scans` reads an index, `folding`
+maintains blocks, `nearest` searches vectors.  Start with `format.directory_entry`, `blocks.block`, `scans.regions` and `folding.fold`.
 `rows` is the interface for reads of rows.
 """

@@ -14,8 +14,8 @@ import numpy.typing as npt
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import FEW_ROWS, Blocks
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
-from dsdb.storage.columnar.blocks.key_run import WantedKeys
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
+from dsdb.storage.columnar.format.key_run import WantedKeys
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import (

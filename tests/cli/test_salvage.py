@@ -13,7 +13,7 @@ import dsdb
 from dsdb.cli.debug import debug_group
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
-from dsdb.store.replica.stored_state import ReplicaKeys, log_prefix, range_ids, read_applied
+from dsdb.store.state.stored_state import ReplicaKeys, log_prefix, range_ids, read_applied
 
 ROWS = 3000
 

@@ -18,7 +18,7 @@ from dsdb.sql.ddl.schema.roles.passwords import PASSWORD_CHARS_MIN
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage import formats
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.store.load import cold_ranges
+from dsdb.store.reports import cold_ranges
 from dsdb.store.store_config import StoreConfig
 
 

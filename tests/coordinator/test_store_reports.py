@@ -12,7 +12,7 @@ from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId
 from dsdb.rpc import NotSent
-from dsdb.store.load.replica_reports import ReplicaReport, StoreReport
+from dsdb.store.reports.replica_reports import ReplicaReport, StoreReport
 from tests.sim.simulated_time import run_in_simulated_time
 
 MEMBERS = [Member(store_id=StoreId(number), node_id=NodeId(number), locality=()) for number in (1, 2, 3)]

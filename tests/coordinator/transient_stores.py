@@ -24,7 +24,7 @@ from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId
 from dsdb.rpc import NotSent
-from dsdb.store.load.replica_reports import ReplicaReport, StoreReport
+from dsdb.store.reports.replica_reports import ReplicaReport, StoreReport
 
 DEAD_AFTER_S = 300.0
 STAYS_S = (3.0, 10.0, 30.0, 70.0, 150.0, 500.0)

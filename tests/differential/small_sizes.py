@@ -26,10 +26,10 @@ from dsdb.sql.execute.operators import bulk_limits, scans
 from dsdb.sql.plan.engine.select import BroadcastPlans, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.ports.table_scan import TableScan
-from dsdb.storage.columnar.blocks import chunk
+from dsdb.storage.columnar.format import chunk
 from dsdb.storage.columnar.nearest import search
 from dsdb.storage.columnar.scans import merge
-from dsdb.store.maintenance import column_refresh
+from dsdb.store.requests import column_refresh
 from dsdb.store.store_config import StoreConfig
 from tests.storage.small_pages import SMALL_LIMITS
 

@@ -1,4 +1,4 @@
-"""A range at its leaseholder: the checks of each request and the effect of each Raft command.  Compare `dsdb/store/requests/evaluate.py`.
+"""A range at its leaseholder: the checks of each request and the effect of each Raft command.  Compare `dsdb/store/evaluation/evaluate.py`.
 
 A handler runs under the latches of its keys.  It returns a reply, WAIT (a latch is held, so deliver the request again later), or a Command.
  The keys of a Command stay latched until it is applied.  `apply` then returns the reply.

@@ -1,4 +1,4 @@
-"""Splits of a range by one applied command.  Compare `dsdb/store/replica/split.py`.
+"""Splits of a range by one applied command.  Compare `dsdb/store/range_changes/split.py`.
 
     left, a b c ──split at b──▶ all waits ──applied──▶ left, a
                                              └───────▶ right, b c: all replicated state of its keys, outcomes and floor

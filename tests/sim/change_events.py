@@ -12,10 +12,10 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.columnar.point_reads import key_states
 from dsdb.storage.mvcc import get_intent
-from dsdb.store.replica.txn_effects import TxnEffects
-from dsdb.store.requests import evaluate
-from dsdb.store.transactions import block_changes, block_merging
-from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
+from dsdb.store.evaluation import block_changes, evaluate
+from dsdb.store.state import block_merging
+from dsdb.store.state.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state.state_machine import StateMachine
 from tests.checkers.history import Violation
 from tests.sim.rare_events import Hooks
 
@@ -52,7 +52,7 @@ class ChangeEvents:
         self._events = events
         self._committed = committed
         hooks.wrap(block_changes, "lay", self._lay)
-        hooks.wrap(TxnEffects, "_apply_intents", self._apply)
+        hooks.wrap(StateMachine, "_apply_intents", self._apply)
         hooks.wrap(ProvisionalBlocks, "take_back", self._take_back)
         hooks.wrap(evaluate, "intents_seen_by", self._seen)
         for module in (evaluate, block_changes):

@@ -20,9 +20,11 @@ import trio
 from dsdb.kv.intent_requests import LayChangesRequest, PrewriteRequest, RollBackRequest
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.errors import WriteStallError
+from dsdb.store.evaluation import block_changes, intents
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.requests import intent_request_server, request_server
-from dsdb.store.transactions import block_changes, block_merging, conflicts, intents
+from dsdb.store.state import block_merging
+from dsdb.store.transactions import conflicts
 from tests.sim.rare_events import Hooks
 from tests.storage.small_pages import SMALL_LIMITS
 

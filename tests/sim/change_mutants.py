@@ -15,15 +15,16 @@ from typing import Any
 import pytest
 
 from dsdb.storage.columnar.folding import merge_changes
+from dsdb.store.evaluation import block_changes, intents
+from dsdb.store.evaluation.block_changes import _Lookup
 from dsdb.store.maintenance.folding import Folding
-from dsdb.store.raft_loop import parts
-from dsdb.store.replica.state_machine import StateMachine
+from dsdb.store.raft_loop import large_commands as parts
 from dsdb.store.requests.change_reads import ChangeReads
 from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.store.requests.request_server import RequestServer
-from dsdb.store.transactions import block_changes, intents, provisional_blocks
-from dsdb.store.transactions.block_changes import _Lookup
-from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state import provisional_blocks
+from dsdb.store.state.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state.state_machine import StateMachine
 from dsdb.txn.transaction import KvTransaction
 from tests.sim.lock_clients import CALM
 from tests.sim.protocol_mutants import Mutant

@@ -19,11 +19,12 @@ from dsdb.store.maintenance import consistency_check
 from dsdb.store.maintenance.range_checksum import Judgement
 from dsdb.store.maintenance.replica_repair import ReplicaRepair
 from dsdb.store.raft_loop.loop import RaftLoop
+from dsdb.store.range_changes.replica_changes import MembershipChanges
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.stored_state import ReplicaKeys, read_installing
-from dsdb.store.snapshots import chunks, receiver
+from dsdb.store.snapshots import receiver
 from dsdb.store.snapshots.receiver import put_end
-from dsdb.store.snapshots.replica_changes import MembershipChanges
+from dsdb.store.state import chunks
+from dsdb.store.state.stored_state import ReplicaKeys, read_installing
 from tests.sim.node_mutants import _snapshots_without
 from tests.sim.protocol_coordinated import RETIRING, SINGLE
 from tests.sim.protocol_members import DEPARTURE

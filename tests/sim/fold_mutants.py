@@ -18,7 +18,8 @@ from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.engine.port import Family
 from dsdb.store import store
 from dsdb.store.maintenance import folding, range_checksum
-from dsdb.store.snapshots import chunks, receiver
+from dsdb.store.snapshots import receiver
+from dsdb.store.state import chunks
 from tests.sim.protocol_mutants import Mutant
 
 

@@ -11,15 +11,15 @@ from typing import Any
 from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import LayBlockReply, TxnStatus
 from dsdb.storage.columnar.folding.cut_blocks import BlockCutter
+from dsdb.store.evaluation import block_intents, intents
 from dsdb.store.maintenance.folding import Folding
-from dsdb.store.replica.commands import EndTxnCommand, LayBlockCommand
-from dsdb.store.replica.split import RangeSplitter
-from dsdb.store.replica.txn_effects import TxnEffects
+from dsdb.store.range_changes.split import RangeSplitter
 from dsdb.store.snapshots import receiver
-from dsdb.store.transactions import block_intents, intents
+from dsdb.store.state.commands import EndTxnCommand, LayBlockCommand
+from dsdb.store.state.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.transactions.abandoned_txns import AbandonedTxns
 from dsdb.store.transactions.conflicts import IntentClearer
-from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
 from dsdb.txn.block_writer import BlockWriter
 from tests.checkers.history import Violation
 from tests.sim.rare_events import Hooks
@@ -73,9 +73,9 @@ class IngestEvents:
         self._ended: set[tuple[bytes, bytes]] = set()
         """Attempt and first key of the block intents that at least one replica has resolved."""
         self._aborted: set[bytes] = set()
-        hooks.wrap(TxnEffects, "_put_record", self._put_record)
-        hooks.wrap(TxnEffects, "_record", self._record)
-        hooks.wrap(TxnEffects, "_resolve_blocks", self._resolve)
+        hooks.wrap(StateMachine, "_put_record", self._put_record)
+        hooks.wrap(StateMachine, "_record", self._record)
+        hooks.wrap(StateMachine, "_resolve_blocks", self._resolve)
         hooks.wrap(ProvisionalBlocks, "end", self._end)
         hooks.wrap(ProvisionalBlocks, "hand_over", self._hand_over)
         hooks.wrap(block_intents, "lay", self._lay)

@@ -19,14 +19,13 @@ from dsdb.storage.keys import point_span, prefix_end
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP
 from dsdb.storage.versions import SUFFIXES_END
 from dsdb.store.concurrency.timestamp_cache import TimestampCache
-from dsdb.store.replica import split
-from dsdb.store.replica.split import RangeSplitter
-from dsdb.store.replica.stored_state import META
-from dsdb.store.requests import evaluate
-from dsdb.store.snapshots import chunks
+from dsdb.store.evaluation import block_intents, evaluate, intents
+from dsdb.store.range_changes import split
+from dsdb.store.range_changes.split import RangeSplitter
 from dsdb.store.snapshots.receiver import SnapshotReceiver
-from dsdb.store.transactions import block_intents, intents, provisional_blocks
-from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state import chunks, provisional_blocks
+from dsdb.store.state.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state.stored_state import META
 from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites

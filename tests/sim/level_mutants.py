@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb.sql.ports.transactions import Isolation
+from dsdb.store.evaluation import intents
 from dsdb.store.requests.node_commits import _Commit
-from dsdb.store.transactions import intents
 from dsdb.txn import commit_plan
 from dsdb.txn.isolation import checks
 from dsdb.txn.isolation.checks import Checks

@@ -10,8 +10,9 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.merge_requests import MergeStep
 from dsdb.store import store
 from dsdb.store.raft_loop import loop
-from dsdb.store.replica import merge, merging, state_machine
+from dsdb.store.range_changes import merge
 from dsdb.store.replica.replica import Replica
+from dsdb.store.state import merging, state_machine
 from dsdb.store.store import Store
 from tests.sim.protocol_mutants import Mutant
 

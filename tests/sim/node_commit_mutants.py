@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from dsdb.kv.intent_requests import ResolveItem
 from dsdb.storage.versions import KeyState
+from dsdb.store.replica.cleanup_queue import Step, StepKind
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.requests import lock_request_server
 from dsdb.store.requests.node_commits import _Commit
-from dsdb.store.transactions.cleanup_queue import Step, StepKind
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
 from dsdb.txn.node_commit import NodeCommit
 from tests.sim.protocol_mutants import Mutant

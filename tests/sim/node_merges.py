@@ -8,8 +8,8 @@ import trio
 from dsdb.coordinator import merger
 from dsdb.coordinator.merging import RangeMerges
 from dsdb.kv.ids import SYSTEM_RANGE
-from dsdb.store.load.cold_ranges import ColdRange, ColdRanges
-from dsdb.store.replica.merge import CONTENTS_BYTES_MAX
+from dsdb.store.range_changes.merge import CONTENTS_BYTES_MAX
+from dsdb.store.reports.cold_ranges import ColdRange, ColdRanges
 from tests.checkers.history import Violation
 from tests.sim.rare_events import Hooks
 

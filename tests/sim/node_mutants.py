@@ -39,16 +39,15 @@ from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.latches import Latches
 from dsdb.store.concurrency.timestamp_cache import TimestampCache
+from dsdb.store.evaluation import evaluate, intents
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.replica import txn_effects
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.state_machine import StateMachine
-from dsdb.store.requests import evaluate
-from dsdb.store.snapshots import chunks, receiver
+from dsdb.store.replica.volatile_txn_state import VolatileTxnState
+from dsdb.store.snapshots import receiver
+from dsdb.store.state import chunks, state_machine
+from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.store_config import StoreConfig
-from dsdb.store.transactions import intents
-from dsdb.store.transactions.volatile_txn_state import VolatileTxnState
 from dsdb.txn import KvTransaction, flushed_commit, parallel_commit
 from dsdb.txn.cleanup import after_commit
 from dsdb.txn.cleanup.after_commit import TxnCleaner
@@ -103,7 +102,7 @@ def leases_start_without_low_water(patch: pytest.MonkeyPatch) -> None:
 def outcomes_are_ignored(patch: pytest.MonkeyPatch) -> None:
     """A commit that the gateway sends twice is applied twice."""
     patch.setattr(evaluate, "recorded_outcome", lambda replica, request: None)
-    patch.setattr(txn_effects, "read_outcomes", lambda engine, keys: NoOutcomes())
+    patch.setattr(state_machine, "read_outcomes", lambda engine, keys: NoOutcomes())
 
 
 def leases_are_not_checked(patch: pytest.MonkeyPatch) -> None:

@@ -26,8 +26,9 @@ from dsdb.kv.intent_requests import LayBlockRequest, LayChangesRequest, Prewrite
 from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError, RangeUnavailableError
-from dsdb.store.load import key_sample, range_load
+from dsdb.store.load import key_sample
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
+from dsdb.store.reports import range_load
 from dsdb.txn.parallel_commit import ParallelCommit
 from dsdb.txn.sender import PATIENCE_S
 from tests.sim.protocol_clients import LIST_KEYS, LISTS, RANGES

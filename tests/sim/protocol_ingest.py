@@ -40,9 +40,9 @@ from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
 from dsdb.sql.ports.transactions import KeyExistsError, PortError, TransactionRetryError
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import chunk_key
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.folding.maintenance import verify
+from dsdb.storage.columnar.format.directory_entry import chunk_key
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp

@@ -28,8 +28,8 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.store.maintenance.range_checksum import checksum
-from dsdb.store.replica.stored_state import ReplicaKeys
 from dsdb.store.snapshots.receiver import SnapshotReceiver
+from dsdb.store.state.stored_state import ReplicaKeys
 from tests.checkers.history import Violation
 from tests.sim.protocol_clients import OTHER_KEYS
 from tests.sim.rotting_engine import DELTA, Place, RottingEngine

@@ -23,12 +23,12 @@ from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.timestamp_cache import TimestampCache
-from dsdb.store.leases.liveness import Liveness
-from dsdb.store.raft_loop import ticker
+from dsdb.store.evaluation import evaluate, intents
+from dsdb.store.leases import ticker
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests import evaluate, follower_reads
-from dsdb.store.transactions import intents
-from dsdb.store.transactions.open_intents import OpenIntents
+from dsdb.store.requests import follower_reads
+from dsdb.store.shared.liveness import Liveness
+from dsdb.store.state.open_intents import OpenIntents
 from tests.sim import node_mutants
 from tests.sim.node_mutants import _bounded, _TooLong
 from tests.sim.protocol_sim import simulate

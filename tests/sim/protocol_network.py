@@ -26,7 +26,7 @@ from dsdb.env.pending import Pending
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.rpc import Method, NotSent, ReplyLost
-from dsdb.store.store_messages import SnapshotHeader, StoreFrame, TransportError
+from dsdb.store.shared.messages import SnapshotHeader, StoreFrame, TransportError
 from tests.sim.simulated_time import EventHeap
 
 SILENCE_S = 2.0

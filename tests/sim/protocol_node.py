@@ -36,9 +36,8 @@ from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, SYSTEM_END, meta_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.store import SnapshotHeader, Store, StoreConfig, StoreFrame, StoreIdentity
-from dsdb.store.founding import BOOTSTRAP_TS
-from dsdb.store.identity import write_identity
-from dsdb.store.replica.stored_state import INITIAL_INDEX, INITIAL_TERM, Applied, ReplicatedState, encode_descriptor, put_new_replica
+from dsdb.store.identity import BOOTSTRAP_TS, write_identity
+from dsdb.store.state.stored_state import INITIAL_INDEX, INITIAL_TERM, Applied, ReplicatedState, encode_descriptor, put_new_replica
 from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
 from dsdb.txn.locking.deadlocks import WAITS, DeadlockDetector
 from tests.checkers.history import Violation

@@ -33,10 +33,9 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import system_key
 from dsdb.store import Store
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.replica.merging import is_absorbed
-from dsdb.store.replica.state_machine import StateMachine
-from dsdb.store.replica.stored_state import ReplicaKeys, range_ids, read_replicated
-from dsdb.store.replica.txn_effects import TxnEffects
+from dsdb.store.state.merging import is_absorbed
+from dsdb.store.state.state_machine import StateMachine
+from dsdb.store.state.stored_state import ReplicaKeys, range_ids, read_replicated
 from tests.checkers.history import Violation
 from tests.sim.protocol_clients import SPLIT_KEYS
 from tests.sim.protocol_coordinated import RETIRING, SINGLE
@@ -87,7 +86,7 @@ class Retirement:
         """The descriptors that leaders have applied since `_leaving` was declared decommissioned."""
         self._removed = trio.Event()
         """Set when a store deletes a replica."""
-        simulation.hooks.wrap(TxnEffects, "_apply_commit", self._on_commit)
+        simulation.hooks.wrap(StateMachine, "_apply_commit", self._on_commit)
         simulation.hooks.wrap(RaftLoop, "_apply_config", self._on_config)
         simulation.hooks.wrap(Store, "on_removed", self._on_removed)
         self.faults: dict[str, Callable[[Host], Awaitable[None]]] = {RETIRING: self._retire, SINGLE: self._move_until_power_fails}

@@ -18,14 +18,14 @@ from dsdb.kv.ids import RangeId
 from dsdb.oracle import Issuer
 from dsdb.raft.messages import ReplicaId
 from dsdb.store.concurrency.latches import Latches
+from dsdb.store.evaluation.intents import RECORD_LATCHES
+from dsdb.store.leases.ticker import is_quiet
 from dsdb.store.maintenance.replica_repair import ReplicaRepair
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.raft_loop.ticker import is_quiet
+from dsdb.store.range_changes.replica_changes import MembershipChanges
 from dsdb.store.replica.replica import Replica
 from dsdb.store.snapshots import receiver
-from dsdb.store.snapshots.replica_changes import MembershipChanges
 from dsdb.store.store import Store
-from dsdb.store.transactions.intents import RECORD_LATCHES
 from tests.checkers.history import Violation
 from tests.sim.protocol_node import Host
 from tests.sim.rare_events import RARE as RARE_ANYWHERE

@@ -30,19 +30,18 @@ from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.statements import executor
 from dsdb.storage import mvcc
-from dsdb.store.load import key_sample, range_load
-from dsdb.store.load.range_load import LoadWatch
+from dsdb.store.evaluation import evaluate, intents
+from dsdb.store.evaluation.intents import Awaited
+from dsdb.store.load import key_sample
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.store.maintenance.folding import Folding
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.replica.commands import CommitCommand, EndTxnCommand
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.state_machine import StateMachine
-from dsdb.store.replica.txn_effects import TxnEffects
-from dsdb.store.requests import evaluate
-from dsdb.store.transactions import intents
+from dsdb.store.reports import range_load
+from dsdb.store.reports.range_load import LoadWatch
+from dsdb.store.state.commands import CommitCommand, EndTxnCommand
+from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.transactions.conflicts import IntentClearer
-from dsdb.store.transactions.intents import Awaited
 from dsdb.txn import parallel_commit
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
@@ -219,7 +218,7 @@ class Hooks:
             return wrapped
 
         self.wrap(RaftLoop, "_apply", apply)
-        self.wrap(TxnEffects, "_apply_commit", apply_commit)
+        self.wrap(StateMachine, "_apply_commit", apply_commit)
 
     def delay_versions(self, chance: random.Random) -> None:
         """Let nodes use an older version of the catalogue for a while after each change, beside others with the newest one."""
@@ -484,9 +483,9 @@ class Hooks:
 
             return wrapped
 
-        self.wrap(TxnEffects, "_apply_intents", apply_intents)
+        self.wrap(StateMachine, "_apply_intents", apply_intents)
         self.wrap(StateMachine, "_apply_split", apply_split)
-        self.wrap(TxnEffects, "_resolve", resolve_intents)
+        self.wrap(StateMachine, "_resolve", resolve_intents)
         self.wrap(Replica, "start_lease", start_lease)
         self.wrap(ParallelCommit, "run", run)
         self.wrap(ParallelCommit, "begin", begin)

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.block_rows import remove_chunks
-from dsdb.storage.columnar.blocks.directory_entry import decode_entry
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, encode_rows, keys_among, put_chunks
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits, merge_steps
+from dsdb.storage.columnar.format.directory_entry import decode_entry
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.engine.port import Engine
 from dsdb.storage.keys import KEY_MAX

@@ -4,8 +4,9 @@ import contextlib
 from collections.abc import Iterator
 from unittest import mock
 
-from dsdb.storage.columnar.blocks import pages, runs
+from dsdb.storage.columnar.blocks import runs
 from dsdb.storage.columnar.folding import maintenance, merge_changes
+from dsdb.storage.columnar.format import pages
 
 SMALL_LIMITS = (
     (pages, "PAGE_BYTES", 24),

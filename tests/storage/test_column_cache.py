@@ -8,11 +8,11 @@ import pytest
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
-from dsdb.storage.columnar.blocks.directory_entry import Bounds
 from dsdb.storage.columnar.blocks.row_builder import RowBuilder
 from dsdb.storage.columnar.caches import write_tracker
 from dsdb.storage.columnar.caches.column_cache import CachedBatch, ColumnCache, MergedDelta
 from dsdb.storage.columnar.folding.fold import fold
+from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.scans import engine_scan, merge, regions
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, scan_tables, selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns

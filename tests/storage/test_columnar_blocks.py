@@ -17,16 +17,16 @@ from hypothesis import HealthCheck, given, settings
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
-from dsdb.storage.columnar.blocks import pages
 from dsdb.storage.columnar.blocks.block import BLOCK, FEW_ROWS, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import BLOCK_ROWS_MAX
-from dsdb.storage.columnar.blocks.chunk import Chunk, Patch, encode_chunk
-from dsdb.storage.columnar.blocks.directory_entry import FIRST_COLUMN_SLOT, BlockEntry, Bounds, chunk_key, decode_entry, may_match, zone_of
-from dsdb.storage.columnar.blocks.key_run import KeyRun, WantedKeys, encode_keys
-from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Encoding, Page, concatenated, divided, sealed
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import KEY_VERSIONS_MAX, fold
+from dsdb.storage.columnar.format import pages
+from dsdb.storage.columnar.format.chunk import Chunk, Patch, encode_chunk
+from dsdb.storage.columnar.format.directory_entry import FIRST_COLUMN_SLOT, BlockEntry, Bounds, chunk_key, decode_entry, may_match, zone_of
+from dsdb.storage.columnar.format.key_run import KeyRun, WantedKeys, encode_keys
+from dsdb.storage.columnar.format.pages import ONE_PAGE, Encoding, Page, concatenated, divided, sealed
 from dsdb.storage.columnar.scans import merge
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.regions import Request

@@ -13,11 +13,11 @@ from hypothesis import HealthCheck, given, settings
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import Bounds, chunk_key
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits
+from dsdb.storage.columnar.format.directory_entry import Bounds, chunk_key
 from dsdb.storage.columnar.scans import measure, merge, row_scan
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions

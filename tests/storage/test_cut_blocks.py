@@ -5,10 +5,10 @@ import pytest
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import chunk_key, decode_entry
 from dsdb.storage.columnar.blocks.provisional import encode_rows, put_chunks, put_entry
 from dsdb.storage.columnar.folding.cut_blocks import BlockCutter
 from dsdb.storage.columnar.folding.maintenance import verify
+from dsdb.storage.columnar.format.directory_entry import chunk_key, decode_entry
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 from dsdb.storage.engine.memory import MemoryEngine

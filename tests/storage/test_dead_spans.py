@@ -32,8 +32,8 @@ from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent, IntentsFoundError, View
-from dsdb.store.replica.stored_state import clear_keys
-from dsdb.store.requests.snapshot_scan import SnapshotScan
+from dsdb.store.shared.snapshot_scan import SnapshotScan
+from dsdb.store.state.stored_state import clear_keys
 from tests.seeds import counts
 from tests.sim import dead_span_mutants
 

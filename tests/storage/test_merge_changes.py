@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.block_rows import remove_chunks
-from dsdb.storage.columnar.blocks.directory_entry import decode_entry
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, encode_rows, keys_among, put_chunks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.folding.maintenance import verify
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits, continues, merge_steps
+from dsdb.storage.columnar.format.directory_entry import decode_entry
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.with_intents import WithIntents

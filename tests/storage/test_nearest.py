@@ -7,9 +7,9 @@ import pytest
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import Bounds
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding.fold import fold
+from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.nearest.distances import Query
 from dsdb.storage.columnar.nearest.request import DEFAULT_MARGIN, Metric, Nearest
 from dsdb.storage.columnar.nearest.search import Search

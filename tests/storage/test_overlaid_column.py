@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdb.storage.columnar.blocks.chunk import Patch
+from dsdb.storage.columnar.format.chunk import Patch
 from dsdb.storage.columnar.scans.overlaid_column import overlaid
 
 MADE: dict[pa.DataType, Callable[[int], object]] = {

@@ -11,11 +11,11 @@ import pytest
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import BLOCK, Blocks
-from dsdb.storage.columnar.blocks.directory_entry import chunk_key
-from dsdb.storage.columnar.blocks.pages import PAGE_BYTES
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding.maintenance import verify
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits
+from dsdb.storage.columnar.format.directory_entry import chunk_key
+from dsdb.storage.columnar.format.pages import PAGE_BYTES
 from dsdb.storage.columnar.rows import FoldedRows
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for

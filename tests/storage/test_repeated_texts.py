@@ -6,10 +6,10 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from dsdb.storage.columnar.blocks import chunk, repeated_texts
-from dsdb.storage.columnar.blocks.chunk import Chunk, Patch, encode_chunk
-from dsdb.storage.columnar.blocks.pages import Page, sealed
-from dsdb.storage.columnar.blocks.repeated_texts import ROWS_MIN, VALUES_MAX
+from dsdb.storage.columnar.format import chunk, repeated_texts
+from dsdb.storage.columnar.format.chunk import Chunk, Patch, encode_chunk
+from dsdb.storage.columnar.format.pages import Page, sealed
+from dsdb.storage.columnar.format.repeated_texts import ROWS_MIN, VALUES_MAX
 
 WORDS = ("", "A", "N", "RAIL", "REG AIR", "übergroß", "DELIVER IN PERSON", "zz", "one more", "and more")
 

@@ -35,7 +35,7 @@ from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.store import SnapshotHeader, Store, StoreConfig, StoreFrame, StoreIdentity, TransportError
-from dsdb.store.transactions.txn_pusher import PushResult
+from dsdb.store.shared.messages import PushResult
 from tests.sim.simulated_time import run_in_simulated_time
 
 T = TypeVar("T")

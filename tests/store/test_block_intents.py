@@ -19,9 +19,9 @@ from dsdb.kv.intent_requests import (
 from dsdb.kv.lock_requests import LockedReadRequest
 from dsdb.kv.requests import BumpReply, ClearSpanRequest, RefreshReply, RefreshRequest, ScanRequest, SplitRequest, TransferLeaseRequest
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import decode_entry
 from dsdb.storage.columnar.blocks.provisional import encode_rows, put_chunks, put_entry
 from dsdb.storage.columnar.folding.maintenance import verify
+from dsdb.storage.columnar.format.directory_entry import decode_entry
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
 from dsdb.storage.engine.port import Family

@@ -31,9 +31,9 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store import Store, StoreConfig
 from dsdb.store.leases.closed_timestamp_exchange import INTERVALS
-from dsdb.store.leases.closed_timestamps import LATE_KEPT_S, ClosedTimestampReceiver, ClosedTimestampSender, IssuedHistory
-from dsdb.store.replica.commands import CommitCommand
-from dsdb.store.store_messages import ClosedUpdate
+from dsdb.store.shared.closed_timestamps import LATE_KEPT_S, ClosedTimestampReceiver, ClosedTimestampSender, IssuedHistory
+from dsdb.store.shared.messages import ClosedUpdate
+from dsdb.store.state.commands import CommitCommand
 
 LAG_S = StoreConfig().closed_lag_s + INTERVALS * StoreConfig().closed_interval_s + 0.2
 """Time after which an issued timestamp is closed on all replicas."""

@@ -13,7 +13,7 @@ from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.regions import NO_WRITES
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.store import Store
-from dsdb.store.maintenance.column_refresh import LOOK_S, ColumnRefresh
+from dsdb.store.requests.column_refresh import LOOK_S, ColumnRefresh
 
 COLUMNS = Columns(LAYOUT.columns, {1: LAYOUT}, dictionaries=True, as_narrow=True)
 PAUSED_S = 6 * LOOK_S

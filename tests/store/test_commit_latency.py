@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdb.store.raft_loop.commit_latency import STRETCH_MAX, USUAL_S, CommitLatency
+from dsdb.store.shared.context import STRETCH_MAX, USUAL_S, CommitLatency
 
 
 def stretch_after(*latencies):

@@ -13,7 +13,7 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance.consistency_check import AT_REST, SILENCE_S, RangeCheck
 from dsdb.store.maintenance.range_checksum import Judgement, VersionFilter, checksum, judge
-from dsdb.store.replica.stored_state import ReplicaKeys
+from dsdb.store.state.stored_state import ReplicaKeys
 
 TABLES = RangeId(2)
 ROWS = 40

@@ -9,16 +9,16 @@ from dsdb.kv.errors import DiskTrouble, KvError
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import ClearSpanRequest, ReadRequest, SplitRequest
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import chunk_key
 from dsdb.storage.columnar.folding import maintenance
+from dsdb.storage.columnar.format.directory_entry import chunk_key
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.readable_rows import Gap, readable_rows
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import point_span
-from dsdb.store.load.range_load import SplitCandidate, SplitKind
 from dsdb.store.maintenance.salvage import INCOMPLETE, SalvagedRange, salvage
-from dsdb.store.replica.stored_state import ReplicaKeys, read_quarantined
+from dsdb.store.reports.range_load import SplitCandidate, SplitKind
+from dsdb.store.state.stored_state import ReplicaKeys, read_quarantined
 from tests.sim.rotting_engine import RottingEngine
 
 ROWS = 64

@@ -36,8 +36,8 @@ from dsdb.ranges.router import CALL_TIMEOUT_S
 from dsdb.storage import mvcc
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store.evaluation.intents import SLICE_KEYS
 from dsdb.store.transactions.conflicts import READ_THROUGH_MIN
-from dsdb.store.transactions.intents import SLICE_KEYS
 
 PENDING = TxnStatus.PENDING
 LEFT_SPAN, RIGHT_SPAN = Span(A, BORDER), Span(BORDER, key_after(Y))

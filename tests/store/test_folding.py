@@ -29,8 +29,8 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance.folding import is_worth_folding
 from dsdb.store.maintenance.range_checksum import checksum
-from dsdb.store.replica.stored_state import ReplicaKeys
 from dsdb.store.requests.removals import Removals
+from dsdb.store.state.stored_state import ReplicaKeys
 from tests.storage.merged_rows import merge_rows
 from tests.storage.small_pages import small_pages
 

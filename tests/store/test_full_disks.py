@@ -15,8 +15,8 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import DiskSpace
 from dsdb.storage.errors import DiskFullError, StorageError, WriteStallError
 from dsdb.storage.keys import system_key
-from dsdb.store.leases.disk_health import DiskHealth, DiskState
-from dsdb.store.store_messages import StoreFrame
+from dsdb.store.shared.disk_health import DiskHealth, DiskState
+from dsdb.store.shared.messages import StoreFrame
 
 TABLES = RangeId(2)
 FULL = DiskFullError("no space")

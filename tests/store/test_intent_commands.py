@@ -9,7 +9,8 @@ from dsdb.kv.intent_requests import PrewriteReply, RecordReply, RemoveRecordsRep
 from dsdb.storage import mvcc
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.store.replica.commands import (
+from dsdb.store.replica.volatile_txn_state import VolatileTxnState
+from dsdb.store.state.commands import (
     ClearSpanCommand,
     Command,
     EndTxnCommand,
@@ -18,7 +19,6 @@ from dsdb.store.replica.commands import (
     ResolveCommand,
     StageCommand,
 )
-from dsdb.store.transactions.volatile_txn_state import VolatileTxnState
 
 K, L = b"k", b"l"
 STAGING, COMMITTED, ABORTED = TxnStatus.STAGING, TxnStatus.COMMITTED, TxnStatus.ABORTED

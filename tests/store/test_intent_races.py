@@ -26,9 +26,9 @@ from dsdb.storage.keys import Span, point_span
 from dsdb.storage.mvcc import IntentsFoundError
 from dsdb.storage.timestamp import Timestamp, after
 from dsdb.store import StoreConfig
-from dsdb.store.requests.evaluate import IntentsMet
-from dsdb.store.transactions.txn_pusher import PushResult
-from dsdb.store.transactions.txn_records import TxnRecord
+from dsdb.store.evaluation.evaluate import IntentsMet
+from dsdb.store.shared.messages import PushResult
+from dsdb.store.state.txn_records import TxnRecord
 
 
 async def committed(desk: TxnDesk, *, value: bytes = b"1", removes: bool = True) -> tuple[TxnMeta, Timestamp]:

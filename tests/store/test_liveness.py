@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb.kv.ids import StoreId
-from dsdb.store.leases.liveness import Liveness
-from dsdb.store.store_messages import SupportGrant
+from dsdb.store.shared.liveness import Liveness
+from dsdb.store.shared.messages import SupportGrant
 
 A, B = StoreId(1), StoreId(2)
 

@@ -10,8 +10,8 @@ from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Pusher, TxnMeta, TxnStatus
 from dsdb.storage.timestamp import Timestamp
-from dsdb.store.transactions.merged_pushes import MergedPushes
-from dsdb.store.transactions.txn_pusher import PushResult
+from dsdb.store.shared.messages import PushResult
+from dsdb.store.transactions.conflicts import MergedPushes
 from tests.sim.simulated_time import run_in_simulated_time
 
 META = TxnMeta(AttemptId(b"a" * 16), b"\x10a", Timestamp(50))

@@ -2,7 +2,7 @@
 
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.store.transactions.open_intents import HEAP_SLACK, OpenIntents
+from dsdb.store.state.open_intents import HEAP_SLACK, OpenIntents
 
 
 def test_open_intents_know_their_oldest() -> None:

@@ -25,9 +25,9 @@ from dsdb.storage.keys import Span, encode_id, index_prefix, key_after, table_pr
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store
 from dsdb.store.load.key_sample import SAMPLES, KeySample
-from dsdb.store.load.range_load import LOAD_SUSTAINED_S, REST_S, SplitCandidate, SplitKind
 from dsdb.store.load.range_settings import CLUSTER_TABLE, RangeSettings, SplitLimits, StoredSettings
 from dsdb.store.load.range_size import find_middle, has_rows
+from dsdb.store.reports.range_load import LOAD_SUSTAINED_S, REST_S, SplitCandidate, SplitKind
 
 TABLES = RangeId(2)
 PREFIX = index_prefix(1, 7, 1)

@@ -16,12 +16,12 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.keys import prefix_end
 from dsdb.store import SnapshotHeader, Store, StoreConfig, StoreFrame, TransportError
-from dsdb.store.load.replica_reports import LAG_MAX
 from dsdb.store.maintenance.range_checksum import checksum
 from dsdb.store.raft_loop.loop import PROMPT_BYTES_MAX
-from dsdb.store.replica.stored_state import ReplicaKeys, staging_prefix
-from dsdb.store.snapshots.chunks import StagedSnapshot
+from dsdb.store.replica.replica import StagedSnapshot
+from dsdb.store.reports.replica_reports import LAG_MAX
 from dsdb.store.snapshots.receiver import EXPIRY_FACTOR
+from dsdb.store.state.stored_state import ReplicaKeys, staging_prefix
 
 TABLES = RangeId(2)
 ROWS = 400

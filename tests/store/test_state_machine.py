@@ -16,8 +16,8 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
-from dsdb.store.raft_loop.parts import PART_WRITES, put_commit_part
-from dsdb.store.replica.commands import (
+from dsdb.store.raft_loop.large_commands import PART_WRITES, put_commit_part
+from dsdb.store.state.commands import (
     CollectGarbageCommand,
     Command,
     CommitCommand,
@@ -27,9 +27,8 @@ from dsdb.store.replica.commands import (
     decode_command,
     encode_command,
 )
-from dsdb.store.replica.state_machine import StateMachine
-from dsdb.store.replica.stored_state import ReplicaKeys, ReplicatedState, read_replicated
-from dsdb.store.replica.txn_effects import Result
+from dsdb.store.state.state_machine import Result, StateMachine
+from dsdb.store.state.stored_state import ReplicaKeys, ReplicatedState, read_replicated
 
 TERM = 6
 ONE, TWO = AttemptId(b"1" * 16), AttemptId(b"2" * 16)

@@ -15,7 +15,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.errors import DiskError, DiskFullError, StoreFormatError, WriteStallError
 from dsdb.store import Store, StoreConfig, StoreIdentity, read_identity
-from dsdb.store.load.range_load import SplitCandidate, SplitKind
+from dsdb.store.reports.range_load import SplitCandidate, SplitKind
 from tests.sim.rotting_engine import RottingEngine
 
 TABLES = RangeId(2)

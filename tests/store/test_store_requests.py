@@ -42,7 +42,7 @@ from dsdb.kv.requests import (
 from dsdb.storage.keys import SYSTEM_END, Span, meta_key, point_span
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
 from dsdb.store import Store, StoreConfig
-from dsdb.store.replica.stored_state import decode_descriptor
+from dsdb.store.state.stored_state import decode_descriptor
 
 TABLES = RangeId(2)
 A, B, C = b"\x10a", b"\x10b", b"\x10c"

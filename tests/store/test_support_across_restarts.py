@@ -8,7 +8,7 @@ from store_cluster import Cluster, simulate
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.store import StoreFrame
-from dsdb.store.store_messages import SupportRequest
+from dsdb.store.shared.messages import SupportRequest
 
 TABLES = RangeId(2)
 FIRST = StoreId(1)

@@ -19,7 +19,7 @@ from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store import Store
 from dsdb.store.concurrency.latches import Latch
-from dsdb.store.requests.evaluate import Blocked, IntentsMet
+from dsdb.store.evaluation.evaluate import Blocked, IntentsMet
 
 SPAN = Span(A, C + b"\x00")
 

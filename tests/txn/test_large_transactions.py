@@ -186,7 +186,7 @@ def test_values_that_exceed_one_frame_together_are_read_and_locked_in_parts(monk
             past = await txn.commit()
         await trio.sleep(1)
         monkeypatch.setattr("dsdb.rpc.frames.FRAME_BYTES_MAX", 400_000)
-        monkeypatch.setattr("dsdb.store.requests.evaluate.REPLY_BYTES_MAX", 100_000)
+        monkeypatch.setattr("dsdb.store.evaluation.evaluate.REPLY_BYTES_MAX", 100_000)
         for number, host in enumerate(cluster.hosts):
             for keys in (ROWS, ROWS[:20], ROWS[10:50]):
                 expected = [values[key] for key in keys]

@@ -115,7 +115,7 @@ MUTANTS = {
     "dsdb.storage.mvcc.own_write": lambda intent, _: own_write(intent, None),
     "dsdb.storage.visible_rows.own_write": lambda intent, _: own_write(intent, None),
     "dsdb.storage.columnar.scans.overlay.own_write": lambda intent, _: own_write(intent, None),
-    "dsdb.store.requests.snapshot_scan.SnapshotScan.hide_writes_above": lambda *_: None,
+    "dsdb.store.shared.snapshot_scan.SnapshotScan.hide_writes_above": lambda *_: None,
     "dsdb.txn.buffer.WriteBuffer.get": lambda buffer, key, mark=None: buffer.by_key.get(key),
 }
 """Gets, scans, stages and the buffer that ignore the mark."""

@@ -24,8 +24,8 @@ from dsdb.coordinator.load.usage import SampledTxn
 from dsdb.coordinator.plan_context import PlanContext, overlap_of
 from dsdb.coordinator.view import RangeView, Site, site_of
 from dsdb.kv.ids import StoreId
-from dsdb.store.load.range_load import PROCESSES_LEAST
 from dsdb.store.load.range_settings import SplitLimits
+from dsdb.store.reports.range_load import PROCESSES_LEAST
 
 POWER = 6
 """The *strain* of the cluster is the sum of (load ÷ mean load) to this power.  So the busiest nodes count most, but not alone."""

@@ -25,7 +25,7 @@ from dsdb.rpc.method import ReplyT, RequestT
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, prefix_span, table_prefix
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.maintenance.quorum_recovery import ReplicaState
-from dsdb.store.replica.merging import is_absorbed
+from dsdb.store.state.merging import is_absorbed
 
 ANSWER_S = 5.0
 """Time limit for a node's answer."""

@@ -15,7 +15,7 @@ from dsdb.node.http.job_metrics import job_metrics
 from dsdb.node.http.range_metrics import range_metrics
 from dsdb.session.statement_outcomes import BOUNDS_S
 from dsdb.sql.errors import NODES_DOWN_HINT
-from dsdb.store.leases.disk_health import DiskState
+from dsdb.store.shared.disk_health import DiskState
 
 if TYPE_CHECKING:
     from dsdb.node.parts import NodeParts

@@ -1,4 +1,4 @@
-"""The right to serve a range: store liveness, closed timestamps, low waters, and giving up leases.
+"""The timed work that leases need: ticks and elections, renewals of support, closed timestamps, low waters and handovers.
 
-Start with `liveness` (support between stores, on which all leases rest), then `closed_timestamps` (reads of the past on any replica).
+Start with `ticker`.  It rests on `dsdb.store.shared.liveness`.
 """

@@ -21,11 +21,11 @@ from itertools import islice
 
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
-from dsdb.store.context import StoreContext
-from dsdb.store.leases.closed_timestamps import RANGES_MAX, ClosedTimestampSender, IssuedHistory
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
-from dsdb.store.store_messages import ClosedUpdate, StoreFrame
+from dsdb.store.shared.closed_timestamps import RANGES_MAX, ClosedTimestampSender, IssuedHistory
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import ClosedUpdate, StoreFrame
 
 VISITED_MAX = 256
 """Ranges visited per tick, a few milliseconds of work."""

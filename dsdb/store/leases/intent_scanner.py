@@ -12,8 +12,8 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import key_after
 from dsdb.storage.mvcc import get_intent
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
 
 SCAN_ROWS = 4_096
 """Versions in one step of a scan: a few milliseconds."""

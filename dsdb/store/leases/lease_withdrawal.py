@@ -22,13 +22,13 @@ from collections.abc import Callable
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId, TimeoutNow
 from dsdb.storage.errors import DiskFullError, WriteStallError
-from dsdb.store.context import StoreContext
-from dsdb.store.leases.disk_health import PROBE_KEY, DiskState
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.stored_state import META
-from dsdb.store.store_messages import RaftEnvelope, StoreFrame
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.disk_health import PROBE_KEY, DiskState
+from dsdb.store.shared.messages import RaftEnvelope, StoreFrame
+from dsdb.store.state.stored_state import META
 
 log = logging.getLogger("dsdb.store")
 

@@ -9,10 +9,10 @@ Invariants:
 
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.lock_requests import PassedLock
-from dsdb.store.context import StoreContext
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.replica import Replica, attempts_ended_by
-from dsdb.store.store_messages import StoreFrame
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import StoreFrame
 
 
 class LockHandover:

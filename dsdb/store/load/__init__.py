@@ -1,4 +1,4 @@
-"""Size and load of ranges, the settings that split them, and reports to the coordinator.
+"""The size and load of one range, the key at which to split it, and the limits above which it is split.
 
-Start with `range_load` (which ranges should be split), then `range_size` and `key_sample` (where to split them).
+Not here: the task that measures all ranges (`dsdb.store.reports.range_load`).
 """

@@ -1,4 +1,4 @@
-"""Background work on the replicas of a store: folding, comparison, repair, recovery without a quorum, and refresh of cached columns.
+"""Background work on the replicas of a store: folding, comparison, repair, and recovery without a quorum.
 
 Each module has one task that `Store` starts.
 """

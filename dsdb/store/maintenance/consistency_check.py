@@ -28,14 +28,14 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
 from dsdb.store.maintenance.range_checksum import RangeChecksum, judge
 from dsdb.store.maintenance.replica_repair import ReplicaRepair
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.replica.commands import ChecksumCommand
 from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import ChecksumReport, StoreFrame
 from dsdb.store.snapshots.throttle import Throttle
-from dsdb.store.store_messages import ChecksumReport, StoreFrame
+from dsdb.store.state.commands import ChecksumCommand
 
 log = logging.getLogger("dsdb.store")
 

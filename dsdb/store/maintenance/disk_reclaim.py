@@ -26,11 +26,11 @@ from dsdb.storage.engine.freed_spans import step_end
 from dsdb.storage.engine.port import Family, Freed
 from dsdb.storage.errors import DiskFullError, WriteStallError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN
-from dsdb.store.context import StoreContext
 from dsdb.store.raft_loop.log_truncation import aged_truncation_index
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.stored_state import FREED_KEY, META
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.stored_state import FREED_KEY, META
 
 log = logging.getLogger("dsdb.store")
 

@@ -37,10 +37,10 @@ from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, KeyFormatError, WriteStallError
 from dsdb.storage.keys import Span, decode_index_prefix, index_prefix, prefix_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.store.context import StoreContext
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.state_machine import StateMachine
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.store_config import StoreConfig
 
 log = logging.getLogger("dsdb.store")

@@ -24,10 +24,10 @@ from dsdb.raft.messages import ConfigEntry, MembershipChange
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
-from dsdb.store.context import StoreContext
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.replica.commands import BecomeOnlyMemberCommand, encode_command
 from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.commands import BecomeOnlyMemberCommand, encode_command
 
 log = logging.getLogger("dsdb.store")
 

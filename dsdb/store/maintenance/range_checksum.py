@@ -28,8 +28,8 @@ from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, prefix_end
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.store.replica.stored_state import META, ReplicaKeys, ReplicatedState, encode, read_replicated
-from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state.stored_state import META, ReplicaKeys, ReplicatedState, encode, read_replicated
 
 DIGEST_BYTES = 16
 SLICE_ROWS = 1024

@@ -31,15 +31,15 @@ from dsdb.kv.requests import ChangeReplicasRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.storage.errors import CorruptionError, StorageError, UnknownLayoutError
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
+from dsdb.store.evaluation.evaluate import EvaluationBlocked
 from dsdb.store.maintenance.range_checksum import read_through
 from dsdb.store.raft_loop.loop import RaftLoop
+from dsdb.store.range_changes.replica_changes import MembershipChanges
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.stored_state import META
-from dsdb.store.requests.evaluate import EvaluationBlocked
-from dsdb.store.snapshots.replica_changes import MembershipChanges
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import DamageNotice, StoreFrame, TransportError
 from dsdb.store.snapshots.sender import SnapshotSender
-from dsdb.store.store_messages import DamageNotice, StoreFrame, TransportError
+from dsdb.store.state.stored_state import META
 
 log = logging.getLogger("dsdb.store")
 

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import decode_entry
+from dsdb.storage.columnar.format.directory_entry import decode_entry
 from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
 from dsdb.storage.engine.readable_rows import Gap, readable_rows
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StoreFormatError, WriteStallError
@@ -27,7 +27,9 @@ from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, key_after, prefix_end
 from dsdb.storage.versions import SUFFIX_BYTES
 from dsdb.store.identity import read_identity
 from dsdb.store.maintenance.range_checksum import read_through
-from dsdb.store.replica.stored_state import (
+from dsdb.store.snapshots.receiver import finish_installations
+from dsdb.store.state.provisional_blocks import ProvisionalBlocks
+from dsdb.store.state.stored_state import (
     META,
     RAFT,
     LogStart,
@@ -39,8 +41,6 @@ from dsdb.store.replica.stored_state import (
     read_quarantined,
     read_replicated,
 )
-from dsdb.store.snapshots.receiver import finish_installations
-from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
 
 INCOMPLETE = "it has lost data, which `dsdb debug salvage` could not read"
 """The mark of a replica that waits for its replacement."""

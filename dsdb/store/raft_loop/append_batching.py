@@ -22,8 +22,9 @@ from typing import NoReturn
 from dsdb.env import beats
 from dsdb.env.pending import Pending
 from dsdb.kv.ids import RangeId, StoreId
-from dsdb.store.context import StoreContext
-from dsdb.store.replica.commands import (
+from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.commands import (
     Command,
     CommitCommand,
     EndTxnCommand,
@@ -32,7 +33,6 @@ from dsdb.store.replica.commands import (
     ResolveCommand,
     StageCommand,
 )
-from dsdb.store.replica.replica import Replica
 
 _DEFERRABLE = frozenset({CommitCommand, EndTxnCommand, PrewriteCommand, RemoveRecordsCommand, ResolveCommand, StageCommand})
 

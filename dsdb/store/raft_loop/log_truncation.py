@@ -1,7 +1,7 @@
 """Decides how much of a replica's Raft log is deleted."""
 
-from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
 from dsdb.store.store_config import StoreConfig
 
 

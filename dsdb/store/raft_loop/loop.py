@@ -34,30 +34,22 @@ from dsdb.kv.errors import AmbiguousResult
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.merge_requests import MergeStep
 from dsdb.raft.messages import Entry, EntryKind, InstallSnapshot, Message
-from dsdb.raft.ready import Ready, StableMark
+from dsdb.raft.ready import Ready, RoleChange, StableMark
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
-from dsdb.store.context import StoreContext
-from dsdb.store.leases.disk_health import PROBE_KEY
 from dsdb.store.raft_loop.append_batching import AppendBatching
-from dsdb.store.raft_loop.events import LoopEvents
+from dsdb.store.raft_loop.large_commands import apply_part
 from dsdb.store.raft_loop.log_truncation import truncation_index
-from dsdb.store.raft_loop.parts import apply_part
 from dsdb.store.raft_loop.peer_outbox import Outbox
-from dsdb.store.replica.commands import (
-    ChecksumCommand,
-    Command,
-    MergeCommand,
-    MergeStepCommand,
-    SplitCommand,
-    decode_command,
-)
 from dsdb.store.replica.config_entries import apply_config_entry
-from dsdb.store.replica.merging import may_absorb
 from dsdb.store.replica.replica import Proposal, Replica
-from dsdb.store.replica.stored_state import META, encode, put_departing
-from dsdb.store.replica.txn_effects import Result, is_error
-from dsdb.store.store_messages import RaftEnvelope, ReplicaNotice, Transport
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.disk_health import PROBE_KEY
+from dsdb.store.shared.messages import RaftEnvelope, ReplicaNotice, Transport
+from dsdb.store.state.commands import ChecksumCommand, Command, MergeCommand, MergeStepCommand, SplitCommand, decode_command
+from dsdb.store.state.merging import may_absorb
+from dsdb.store.state.state_machine import Result, is_error
+from dsdb.store.state.stored_state import META, encode, put_departing
 
 log = logging.getLogger("dsdb.store")
 
@@ -72,6 +64,50 @@ PROMPT_BYTES_MAX = 128 * 1024
 
 _Unsynced: TypeAlias = tuple[dict[RangeId, StableMark], list[tuple[StoreId, RaftEnvelope | ReplicaNotice]]]
 """What the next sync makes durable, and the messages that leave after it."""
+
+
+class LoopEvents:
+    """Events that the loop reports to the store.  They are called between writes, when the store's state is consistent."""
+
+    def on_split(self, replica: Replica, batch: WriteBatch, command: SplitCommand) -> Callable[[], None]:
+        """Put the right side of a split into the batch.  Return what to do after it is written."""
+        raise NotImplementedError
+
+    def on_merge(self, replica: Replica, batch: WriteBatch, command: MergeCommand) -> list[Callable[[], None]] | None:
+        """Put the deletion of merged replicas into the batch.  Return what to do after it is written; None if this replica must go too."""
+        raise NotImplementedError
+
+    def on_merge_step(self, replica: Replica, term: int) -> None:
+        """Handle that a range was merged, frozen or unfrozen by an entry of a term."""
+        raise NotImplementedError
+
+    def on_removed(self, replica: Replica, batch: WriteBatch) -> Callable[[], None]:
+        """Put the deletion of a removed replica into the batch.  Return what to do after it is written."""
+        raise NotImplementedError
+
+    def on_snapshot_switched(self, replica: Replica, batch: WriteBatch, ready: Ready) -> Callable[[], None]:
+        """Put the switch to a received Raft snapshot into the batch.  Return what to do after it is written."""
+        raise NotImplementedError
+
+    def on_snapshot_wanted(self, replica: Replica, message: InstallSnapshot) -> None:
+        """Start to send a Raft snapshot."""
+        raise NotImplementedError
+
+    def on_role(self, replica: Replica, change: RoleChange) -> None:
+        """Handle a new role, term or leader."""
+        raise NotImplementedError
+
+    def on_lease_started(self, replica: Replica, term: int) -> None:
+        """Handle that the first entry of our own term is applied."""
+        raise NotImplementedError
+
+    def on_descriptor(self, replica: Replica) -> None:
+        """Handle a new applied descriptor."""
+        raise NotImplementedError
+
+    def on_checksum(self, replica: Replica, command: ChecksumCommand) -> None:
+        """Compute a replica's checksum from the engine's current state."""
+        raise NotImplementedError
 
 
 class RaftLoop:

@@ -11,8 +11,8 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.lock_requests import PassedLock
 from dsdb.raft.messages import ReplicaId
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.store.leases.disk_health import DiskHealth
-from dsdb.store.store_messages import (
+from dsdb.store.shared.disk_health import DiskHealth
+from dsdb.store.shared.messages import (
     ChecksumReport,
     ClosedUpdate,
     DamageNotice,

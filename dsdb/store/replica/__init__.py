@@ -1,5 +1,4 @@
-"""One copy of a range: its log, its stored state, the commands that change it, and its splits.
+"""One copy of a range: its Raft core and log, its lease and its proposals.
 
-Start with `replica` (lease, proposals, what a replica knows), then `commands` and `state_machine` (what a log entry does),
-and `stored_state` (the keys that a replica has in the engine).
+Start with `replica`, then `leaseholder` (what it keeps in memory while it serves).
 """

@@ -5,11 +5,11 @@ import msgspec
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaKind
 from dsdb.raft.messages import Entry, MembershipChange, ReplicaId, decode_config_entry
 from dsdb.storage.engine.port import WriteBatch
-from dsdb.store.replica.commands import BecomeOnlyMemberCommand, ChangeReplicasCommand, Command, decode_command
-from dsdb.store.replica.merging import is_frozen
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.stored_state import META
-from dsdb.store.replica.txn_effects import Result
+from dsdb.store.state.commands import BecomeOnlyMemberCommand, ChangeReplicasCommand, Command, decode_command
+from dsdb.store.state.merging import is_frozen
+from dsdb.store.state.state_machine import Result
+from dsdb.store.state.stored_state import META
 
 JUMP = 1_000
 """Added to generation and next replica id when a replica becomes the only member: lost members may have used the next ones."""

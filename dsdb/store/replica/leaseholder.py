@@ -21,10 +21,10 @@ from dsdb.store.concurrency.latches import Latches
 from dsdb.store.concurrency.lock_table import LockEntry, LockTable
 from dsdb.store.concurrency.timestamp_cache import TimestampCache
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
-from dsdb.store.replica.state_machine import StateMachine
-from dsdb.store.transactions.cleanup_queue import CleanupQueue, Step, StepKind
-from dsdb.store.transactions.volatile_txn_state import VolatileTxnState
+from dsdb.store.replica.cleanup_queue import CleanupQueue, Step, StepKind
+from dsdb.store.replica.volatile_txn_state import VolatileTxnState
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.state_machine import StateMachine
 
 WAIT_MIN_S = 0.001
 """Shortest wait for news of an attempt, so that rounding never makes it zero."""

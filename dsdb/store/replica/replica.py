@@ -45,12 +45,15 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, before
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
-from dsdb.store.leases.successors import has_writing_quorum, successors_of
-from dsdb.store.leases.write_admission import refusal_by_disks
 from dsdb.store.load.key_sample import KeySample
 from dsdb.store.load.load_averages import RangeLoad
-from dsdb.store.replica.commands import (
+from dsdb.store.replica.cleanup_queue import Step
+from dsdb.store.replica.leaseholder import Leaseholder
+from dsdb.store.replica.replica_log import ReplicaLog
+from dsdb.store.replica.write_admission import has_writing_quorum, refusal_by_disks, successors_of
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader
+from dsdb.store.state.commands import (
     CARRIERS,
     ChangeReplicasCommand,
     Command,
@@ -62,20 +65,14 @@ from dsdb.store.replica.commands import (
     StageCommand,
     encode_command,
 )
-from dsdb.store.replica.leaseholder import Leaseholder
-from dsdb.store.replica.replica_log import ReplicaLog
-from dsdb.store.replica.state_machine import StateMachine
-from dsdb.store.replica.stored_state import (
+from dsdb.store.state.state_machine import Result, StateMachine, is_error
+from dsdb.store.state.stored_state import (
     ReplicaKeys,
     ReplicatedState,
     log_prefix,
     read_applied,
     read_hard_state,
 )
-from dsdb.store.replica.txn_effects import Result, is_error
-from dsdb.store.snapshots.chunks import StagedSnapshot
-from dsdb.store.store_messages import ReplicaNotice
-from dsdb.store.transactions.cleanup_queue import Step
 
 log = logging.getLogger("dsdb.store")
 
@@ -90,6 +87,21 @@ class Proposal(msgspec.Struct, eq=False):
     proposed_at: float
     steps: Sequence[Step] = ()
     """The clean-up that the command carries."""
+
+
+class StagedSnapshot:
+    """A Raft snapshot whose chunks have all been received and staged in META."""
+
+    __slots__ = ("chunks", "header", "is_taken", "waiter")
+
+    def __init__(self, header: SnapshotHeader, chunks: int) -> None:
+        self.header = header
+        self.chunks = chunks
+        """Number of staged chunks."""
+        self.is_taken = False
+        """The Raft core has accepted it, and the switch is in a batch."""
+        self.waiter: Waiter[None] = Waiter()
+        """Settled when the installation is complete."""
 
 
 class Replica(Leaseholder):

@@ -14,7 +14,7 @@ import msgspec
 from dsdb.raft.messages import Entry, HardState, Membership
 from dsdb.storage.engine.port import Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
-from dsdb.store.replica.stored_state import META, RAFT, LogStart, ReplicaKeys, encode, read_log_start
+from dsdb.store.state.stored_state import META, RAFT, LogStart, ReplicaKeys, encode, read_log_start
 
 _entry_decoder = msgspec.msgpack.Decoder(Entry)
 _ENTRY_OVERHEAD_BYTES = 64

@@ -1,4 +1,4 @@
 """Serves requests to the ranges of a store: reads, scans, commits, intents and locks.
 
-Start with `request_server`, which takes each request through lease, latches and proposal.  `evaluate` has the checks of reads and commits.
+Start with `request_server`, which takes each request through lease, latches and proposal.  The checks are in `dsdb.store.evaluation`.
 """

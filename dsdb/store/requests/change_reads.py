@@ -22,10 +22,10 @@ from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import SUFFIX_BYTES, IntentsFoundError, View, decode_version, suffix_ts, version_suffix
-from dsdb.store.context import StoreContext
+from dsdb.store.evaluation import evaluate
+from dsdb.store.evaluation.evaluate import Blocked, IntentsMet
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests import evaluate
-from dsdb.store.requests.evaluate import Blocked, IntentsMet
+from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
 
 PIECE_S = 1.0

@@ -20,10 +20,10 @@ from dsdb.storage.mvcc import IntentsFoundError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
+from dsdb.store.evaluation import evaluate
+from dsdb.store.evaluation.evaluate import IntentsMet
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests import evaluate
-from dsdb.store.requests.evaluate import IntentsMet
+from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
 
 RetryBlocked = Callable[[Replica, Callable[[], Reply]], Awaitable[Reply]]

@@ -44,16 +44,16 @@ from dsdb.storage import mvcc
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
-from dsdb.store.replica.commands import IntentCommand, PrewriteCommand, StageCommand
+from dsdb.store.evaluation import block_changes, block_intents, flushed_intents, intents
+from dsdb.store.evaluation.evaluate import IntentsMet, Started, Starter
+from dsdb.store.evaluation.intents import SLICE_KEYS, Awaited, Writes, record_latch
+from dsdb.store.replica.cleanup_queue import StepKind
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import IntentsMet, Started, Starter
-from dsdb.store.transactions import block_changes, block_intents, flushed_intents, intents
-from dsdb.store.transactions.block_merging import MERGED_AT_ONCE
-from dsdb.store.transactions.cleanup_queue import StepKind
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.block_merging import MERGED_AT_ONCE
+from dsdb.store.state.commands import IntentCommand, PrewriteCommand, StageCommand
 from dsdb.store.transactions.cleanups import Cleanups, propose_step_of
 from dsdb.store.transactions.conflicts import IntentClearer, evaluate_in_steps, evaluate_latched, evaluate_latched_nowait
-from dsdb.store.transactions.intents import SLICE_KEYS, Awaited, Writes, record_latch
 
 SLICE_BYTES = 512 * 1024
 """Limit for the values of one command that lays intents.  A larger single value gets a command of its own."""

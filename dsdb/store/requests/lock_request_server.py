@@ -45,10 +45,8 @@ from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, LockClaim
 from dsdb.store.concurrency.wait_graph import Blockers
-from dsdb.store.context import StoreContext
-from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import Blocked, EvaluationBlocked, IntentsMet, LockMet, refresh
-from dsdb.store.requests.locked_reads import (
+from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentsMet, LockMet, refresh
+from dsdb.store.evaluation.locked_reads import (
     check,
     check_served,
     free_further,
@@ -58,6 +56,8 @@ from dsdb.store.requests.locked_reads import (
     newest_committed,
     read_locked,
 )
+from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
 
 Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]

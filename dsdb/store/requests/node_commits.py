@@ -22,14 +22,14 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import IntentsFoundError, View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
-from dsdb.store.replica.commands import CommitCommand, PrewriteCommand, RefuseCommand, StageCommand
+from dsdb.store.evaluation import evaluate
+from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentsMet, Started
+from dsdb.store.evaluation.intents import record_latch
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests import evaluate
-from dsdb.store.requests.evaluate import Blocked, EvaluationBlocked, IntentsMet, Started
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.commands import CommitCommand, PrewriteCommand, RefuseCommand, StageCommand
 from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.store.transactions.conflicts import IntentClearer
-from dsdb.store.transactions.intents import record_latch
 
 WAITS_MAX = 8
 """Waits for latches and intents, after which the gateway commits with ordinary requests.  Those keep their place in a queue."""

@@ -20,7 +20,7 @@ from dsdb.storage.encoding.lookups import Lookups, compile_chain
 from dsdb.storage.errors import CorruptionError, ValueRangeError
 from dsdb.storage.keys import prefix_span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.store.requests.evaluate import Started
+from dsdb.store.evaluation.evaluate import Started
 
 ROWS_MAX = 64
 """A read of more rows gets none added: a further message costs little beside so many."""

@@ -13,10 +13,10 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.store.context import StoreContext
 from dsdb.store.load.range_size import VERSION_SUFFIX_BYTES, count_bytes
-from dsdb.store.replica.commands import ClearSpanCommand, CollectGarbageCommand
 from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.commands import ClearSpanCommand, CollectGarbageCommand
 
 GARBAGE_BYTES = 4 << 20
 """Approximate bytes of versions that one command of garbage collection examines."""

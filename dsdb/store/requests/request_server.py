@@ -51,20 +51,20 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
-from dsdb.store.leases.successors import why_no_transfer
-from dsdb.store.maintenance.column_refresh import ColumnRefresh
-from dsdb.store.replica.commands import CommitCommand, RaiseMarkCommand, RefuseCommand
+from dsdb.store.evaluation import evaluate
+from dsdb.store.evaluation.evaluate import Blocked, IntentsMet, LockMet, Started, Starter
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests import evaluate
+from dsdb.store.replica.write_admission import why_no_transfer
 from dsdb.store.requests.change_reads import ChangeReads
-from dsdb.store.requests.evaluate import Blocked, IntentsMet, LockMet, Started, Starter
+from dsdb.store.requests.column_refresh import ColumnRefresh
 from dsdb.store.requests.follower_reads import FollowerReads
 from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.store.requests.lock_request_server import LockRequestServer
 from dsdb.store.requests.node_commits import NodeCommits, refuse_at_anchor
 from dsdb.store.requests.removals import Removals
-from dsdb.store.requests.snapshot_scan import SnapshotScan
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.snapshot_scan import SnapshotScan
+from dsdb.store.state.commands import CommitCommand, RaiseMarkCommand, RefuseCommand
 from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.store.transactions.conflicts import IntentClearer
 

@@ -1,4 +1,4 @@
-"""Raft snapshots, and the changes of replicas that need them.
+"""Raft snapshots: how a range is copied to another store.
 
-Start with `sender` and `receiver` (how a range is copied to another store), then `replica_changes` (how replicas are added and removed).
+Start with `receiver`, which describes the protocol.  `dsdb.store.state.chunks` has the encoding.
 """

@@ -41,12 +41,15 @@ from dsdb.storage.engine.port import Engine, WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
 from dsdb.storage.keys import prefix_end
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.replica.merging import is_absorbed
-from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.state_machine import StateMachine
-from dsdb.store.replica.stored_state import (
+from dsdb.store.replica.replica import Replica, StagedSnapshot
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import SnapshotHeader, TransportError
+from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
+from dsdb.store.state.chunks import end_of, new_whole, put_chunk
+from dsdb.store.state.merging import is_absorbed
+from dsdb.store.state.state_machine import StateMachine
+from dsdb.store.state.stored_state import (
     META,
     Applied,
     Installing,
@@ -61,9 +64,6 @@ from dsdb.store.replica.stored_state import (
     staging_key,
     staging_prefix,
 )
-from dsdb.store.snapshots.chunks import StagedSnapshot, end_of, new_whole, put_chunk
-from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
-from dsdb.store.store_messages import SnapshotHeader, TransportError
 
 log = logging.getLogger("dsdb.store")
 

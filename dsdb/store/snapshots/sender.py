@@ -14,16 +14,16 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.raft.messages import NO_REPLICA, ReplicaId, SnapshotMetadata
 from dsdb.storage.errors import CorruptionError
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.stored_state import (
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader, StoreFrame, Transport, TransportError
+from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
+from dsdb.store.state.chunks import range_chunks
+from dsdb.store.state.stored_state import (
     read_applied,
     read_replicated,
 )
-from dsdb.store.snapshots.chunks import range_chunks
-from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
-from dsdb.store.store_messages import ReplicaNotice, SnapshotHeader, StoreFrame, Transport, TransportError
 
 log = logging.getLogger("dsdb.store")
 

@@ -10,7 +10,7 @@ import trio
 from dsdb.env.clock import Clock
 from dsdb.env.pacer import Pacer
 from dsdb.kv.descriptor import ReplicaKind
-from dsdb.store.store_messages import SnapshotHeader
+from dsdb.store.shared.messages import SnapshotHeader
 
 BURST_S = 0.1
 """Unused rate may be saved up for this long."""

@@ -1,4 +1,4 @@
-"""Intents and transaction records of a range, as its leaseholder keeps and evaluates them.
+"""Resolves the intents that transactions leave in a range.
 
-Start with `intents` (prewrite, stage, push, end).  `conflicts` clears the intents that block other requests.
+`conflicts` does so for a blocked request, `cleanups` after a commit, and `abandoned_txns` after the death of a gateway.
 """

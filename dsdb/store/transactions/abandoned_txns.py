@@ -16,9 +16,9 @@ from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import Pusher, RecordReply, TxnMeta
 from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.store.context import StoreContext
+from dsdb.store.evaluation.evaluate import IntentsMet
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import IntentsMet
+from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
 
 log = logging.getLogger("dsdb.store")

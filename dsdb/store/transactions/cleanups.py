@@ -21,10 +21,10 @@ from dsdb.kv.intent_requests import CLEANUP_WAIT_S, ResolveItem, TxnMeta
 from dsdb.kv.requests import Reply
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
-from dsdb.store.replica.commands import ResolveCommand, SplitCommand
+from dsdb.store.replica.cleanup_queue import Step, StepKind
 from dsdb.store.replica.replica import Replica
-from dsdb.store.transactions.cleanup_queue import Step, StepKind
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.state.commands import ResolveCommand, SplitCommand
 
 LOOK_S = 0.1
 """Time between two searches for steps that have waited long enough."""

@@ -1,6 +1,6 @@
 """Clears foreign intents that block a request.  The request holds no latch meanwhile, and is evaluated again afterwards.
 
-    IntentsMet ─▶ push (`txn_pusher`, the port to transaction records) ─┬─ COMMITTED, ABORTED, GONE ─▶ resolve the intents here
+    IntentsMet ─▶ push (`TxnPusher`, the port to transaction records) ──┬─ COMMITTED, ABORTED, GONE ─▶ resolve the intents here
                                                                         ├─ COMMITTED or ABORTED, with many intents ─▶ read through them
                                                                         ├─ PUSHED, or COMMITTED above ts ─▶ passable up to the reader's ts
                                                                         └─ PENDING ─▶ still running: the request meets it again
@@ -13,7 +13,7 @@ Invariants:
 
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
 import trio
 
@@ -23,17 +23,16 @@ from dsdb.kv.intent_requests import Pusher, ResolveItem, ResolveReply, TxnMeta, 
 from dsdb.kv.requests import Reply
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
-from dsdb.storage.timestamp import MIN_TIMESTAMP
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.context import StoreContext
-from dsdb.store.replica.commands import INTENT_COMMANDS, IntentCommand
+from dsdb.store.evaluation import intents
+from dsdb.store.evaluation.evaluate import IntentsMet
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import IntentsMet
-from dsdb.store.transactions import intents
-from dsdb.store.transactions.block_merging import MERGED_AT_ONCE, merge_items
-from dsdb.store.transactions.merged_pushes import MergedPushes
-from dsdb.store.transactions.txn_pusher import PushResult
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import PushResult
+from dsdb.store.state.block_merging import MERGED_AT_ONCE, merge_items
+from dsdb.store.state.commands import INTENT_COMMANDS, IntentCommand
 
 READ_THROUGH_MIN = 64
 """Above so many intents of one ended attempt, a reader resolves none itself, because its gateway or a janitor does so.  A scan must meet
@@ -42,6 +41,8 @@ PUSHED_AT_ONCE = 32
 """Attempts that one request pushes concurrently."""
 
 R = TypeVar("R")
+_Lane: TypeAlias = tuple[AttemptId, bool]
+"""The attempt, and whether to abort it.  Different kinds of pushes do not wait for each other."""
 
 
 async def evaluate_latched(
@@ -254,3 +255,69 @@ def split_items(items: Sequence[ResolveItem]) -> list[list[ResolveItem]]:
             done += len(keys)
             room -= len(keys)
     return parts
+
+
+class _Push:
+    """A push in progress."""
+
+    __slots__ = ("error", "settled", "ts", "waiters", "wanted")
+
+    def __init__(self, ts: Timestamp) -> None:
+        self.ts = ts
+        self.wanted = ts
+        """Highest timestamp of the waiting requests.  The next push is for all of them."""
+        self.waiters: list[Waiter[None]] = []
+        self.settled: PushResult | None = None
+        self.error: KvError | None = None
+
+
+class MergedPushes:
+    """Merges concurrent pushes of the same transaction: many blocked requests share one request to its record.
+
+        push ─▶ a similar one in progress? ─ yes ─▶ wait for its answer ─▶ an outcome, or pushed high enough: use it
+                            └─ no ─▶ send (`TxnPusher`)                     otherwise send, for all that wait
+
+    Invariants:
+    - A request uses the answer to another push only if its own would get the same: an outcome is final, and a push counts up to its
+      timestamp.
+    - If the sender is cancelled, one of the waiting requests sends again.
+    """
+
+    def __init__(self, context: StoreContext) -> None:
+        self._context = context
+        self._under_way: dict[_Lane, _Push] = {}
+        self.merged = 0
+        """Pushes answered by another one."""
+
+    async def push(self, meta: TxnMeta, ts: Timestamp, *, abort: bool, pusher: Pusher) -> PushResult:
+        """Find or decide the state of an attempt; see `TxnPusher.push`."""
+        lane = (meta.attempt, abort)
+        push_ts = ts
+        while (push := self._under_way.get(lane)) is not None:
+            waiter: Waiter[None] = Waiter()
+            push.waiters.append(waiter)
+            push.wanted = max(push.wanted, ts)
+            await waiter.wait()
+            if push.error is not None:
+                self.merged += 1
+                raise KvError(push.error.detail) from push.error
+            if push.settled is not None and _holds_for(push.settled, push.ts, ts):
+                self.merged += 1
+                return push.settled
+            push_ts = max(push_ts, push.wanted)
+        push = self._under_way[lane] = _Push(push_ts)
+        try:
+            push.settled = await self._context.txn_pusher.push(meta, push_ts, abort=abort, pusher=pusher)
+        except KvError as error:
+            push.error = error
+            raise
+        finally:
+            del self._under_way[lane]
+            for waiter in push.waiters:
+                waiter.settle(None)
+        return push.settled
+
+
+def _holds_for(settled: PushResult, pushed_ts: Timestamp, ts: Timestamp) -> bool:
+    """Tell whether the answer to a push at one timestamp also answers a push at another."""
+    return settled.status is not TxnStatus.PUSHED or ts <= pushed_ts

@@ -27,7 +27,7 @@ from dsdb.kv.intent_requests import (
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.storage.timestamp import Timestamp
-from dsdb.store.transactions.txn_pusher import PushResult
+from dsdb.store.shared.messages import PushResult
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.sender import Sender
@@ -41,7 +41,7 @@ QUERY_KEYS_MAX = 1_024
 
 
 class ConflictResolver:
-    """Pushes and recovers transactions; implements `dsdb.store.transactions.txn_pusher.TxnPusher`.  One for each node."""
+    """Pushes and recovers transactions; implements `dsdb.store.shared.messages.TxnPusher`.  One for each node."""
 
     def __init__(self, router: Router, oracle: OracleClient, counters: TxnCounters, cleaner: TxnCleaner) -> None:
         self._cleaner = cleaner

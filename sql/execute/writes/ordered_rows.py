@@ -20,8 +20,8 @@ from dsdb.sql.execute.writes.sorted_runs import Runs, Span
 from dsdb.sql.resources.limits import ROW_BYTES_MAX
 from dsdb.sql.table.table_rows import TableRows, out_of_range
 from dsdb.sql.table.violations import unique_violation
-from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
 from dsdb.storage.columnar.blocks.provisional import RowAction
+from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.encoding.row_batches import checked
 from dsdb.storage.errors import ValueRangeError

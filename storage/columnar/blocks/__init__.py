@@ -1,1 +1,1 @@
-"""The format of a columnar block: its directory entry, its keys and its columns.  Start with `directory_entry`."""
+"""Reads and writes of whole blocks, through the caches.  Start with `block`."""

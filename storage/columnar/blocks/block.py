@@ -20,8 +20,10 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.storage.columnar.blocks.chunk import Chunk, Patch, decode_numbers
-from dsdb.storage.columnar.blocks.directory_entry import (
+from dsdb.storage.columnar.blocks.row_builder import RowBuilder
+from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.format.chunk import Chunk, Patch, decode_numbers
+from dsdb.storage.columnar.format.directory_entry import (
     HISTORY_SLOT,
     KEYS_SLOT,
     LAYOUTS_SLOT,
@@ -34,12 +36,10 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     decode_entry,
     mark_at,
 )
-from dsdb.storage.columnar.blocks.history import History, decode_history
-from dsdb.storage.columnar.blocks.key_run import KeyRun, Places, encode_keys
-from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
-from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Page, concatenated
-from dsdb.storage.columnar.blocks.row_builder import RowBuilder
-from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.format.history import History, decode_history
+from dsdb.storage.columnar.format.key_run import KeyRun, Places, encode_keys
+from dsdb.storage.columnar.format.packed_keys import PackedKeys
+from dsdb.storage.columnar.format.pages import ONE_PAGE, Page, concatenated
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, as_narrow_type, batch_of, cast_array, field_name, repeated
 from dsdb.storage.encoding.row_codec import codec_for

@@ -21,8 +21,8 @@ import pyarrow as pa
 
 from dsdb.storage import formats
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
-from dsdb.storage.columnar.blocks.chunk import Chunk, encode_chunk, encode_numbers
-from dsdb.storage.columnar.blocks.directory_entry import (
+from dsdb.storage.columnar.format.chunk import Chunk, encode_chunk, encode_numbers
+from dsdb.storage.columnar.format.directory_entry import (
     FIRST_COLUMN_SLOT,
     FIRST_FORMAT,
     HISTORY_SLOT,
@@ -39,10 +39,10 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     rows_crc_of,
     zone_of,
 )
-from dsdb.storage.columnar.blocks.history import History, appended, decode_history, encode_history, joined, plain_bytes
-from dsdb.storage.columnar.blocks.key_run import encode_keys, fences_of
-from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
-from dsdb.storage.columnar.blocks.pages import Encoding, Paged, paged
+from dsdb.storage.columnar.format.history import History, appended, decode_history, encode_history, joined, plain_bytes
+from dsdb.storage.columnar.format.key_run import encode_keys, fences_of
+from dsdb.storage.columnar.format.packed_keys import PackedKeys
+from dsdb.storage.columnar.format.pages import Encoding, Paged, paged
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches

@@ -23,8 +23,8 @@ import pyarrow as pa
 
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import Content, Places, encode_block, remove_chunks
-from dsdb.storage.columnar.blocks.chunk import encode_numbers
-from dsdb.storage.columnar.blocks.directory_entry import (
+from dsdb.storage.columnar.format.chunk import encode_numbers
+from dsdb.storage.columnar.format.directory_entry import (
     KEYS_SLOT,
     PAGE_STEP,
     VERSIONS_SLOT,
@@ -36,8 +36,8 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     mark_of,
     rows_crc_of,
 )
-from dsdb.storage.columnar.blocks.key_run import KeyRun
-from dsdb.storage.columnar.blocks.pages import sealed
+from dsdb.storage.columnar.format.key_run import KeyRun
+from dsdb.storage.columnar.format.pages import sealed
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError

@@ -13,8 +13,8 @@ from typing import Any, TypeAlias, cast
 
 import msgspec
 
-from dsdb.storage.columnar.blocks.directory_entry import PAGE_STEP, BlockEntry
-from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Encoding, Page
+from dsdb.storage.columnar.format.directory_entry import PAGE_STEP, BlockEntry
+from dsdb.storage.columnar.format.pages import ONE_PAGE, Encoding, Page
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 
 _AS_BYTES = {"f": "4s", "d": "8s", "iiq": "16s"}

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from dsdb.storage import formats
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX
 from dsdb.storage.columnar.blocks.block_rows import BLOCK_BYTES_MAX, Content, distinct_layouts, encode_block
-from dsdb.storage.columnar.blocks.directory_entry import HISTORY_SLOT, BlockEntry, Zone, chunk_key, encode_entry
+from dsdb.storage.columnar.format.directory_entry import HISTORY_SLOT, BlockEntry, Zone, chunk_key, encode_entry
 from dsdb.storage.engine.port import WriteBatch
 
 MERGED_TIMES = 2

@@ -23,9 +23,9 @@ from typing import Any, NamedTuple
 
 import pyarrow as pa
 
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, decode_entry
 from dsdb.storage.columnar.caches.lru_cache import LruCache
 from dsdb.storage.columnar.caches.write_tracker import Segment, WriteTracker
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, decode_entry
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 

@@ -25,7 +25,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import NamedTuple
 
-from dsdb.storage.columnar.blocks.directory_entry import first_key_of
+from dsdb.storage.columnar.format.directory_entry import first_key_of
 from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.keys import Span, key_after

@@ -18,7 +18,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator
 from types import TracebackType
 
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, first_key_of
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, first_key_of
 from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span

@@ -10,7 +10,7 @@ Invariants:
 
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.block_rows import Content, cut_content, read_content, remove_block, write_contents
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.keys import key_after
 from dsdb.storage.versions import SUFFIXES_END

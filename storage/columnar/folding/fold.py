@@ -34,8 +34,8 @@ from dsdb.storage.columnar.blocks.block_rows import (
     with_rows,
     write_contents,
 )
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, decode_entry
-from dsdb.storage.columnar.blocks.history import History
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, decode_entry
+from dsdb.storage.columnar.format.history import History
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES
 from dsdb.storage.engine.port import WriteBatch

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import INDEX, Blocks
-from dsdb.storage.columnar.blocks.directory_entry import decode_entry
+from dsdb.storage.columnar.format.directory_entry import decode_entry
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp

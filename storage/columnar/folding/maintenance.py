@@ -23,7 +23,9 @@ from dsdb.storage.columnar.blocks.block_rows import (
     replace_block,
     write_contents,
 )
-from dsdb.storage.columnar.blocks.directory_entry import (
+from dsdb.storage.columnar.blocks.runs import grown_rows_max, zones_of_runs
+from dsdb.storage.columnar.folding.fold import retained
+from dsdb.storage.columnar.format.directory_entry import (
     HISTORY_SLOT,
     KEYS_SLOT,
     BlockEntry,
@@ -33,11 +35,9 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     mark_of,
     zone_of,
 )
-from dsdb.storage.columnar.blocks.history import encode_history
-from dsdb.storage.columnar.blocks.key_run import fences_of
-from dsdb.storage.columnar.blocks.pages import ONE_PAGE
-from dsdb.storage.columnar.blocks.runs import grown_rows_max, zones_of_runs
-from dsdb.storage.columnar.folding.fold import retained
+from dsdb.storage.columnar.format.history import encode_history
+from dsdb.storage.columnar.format.key_run import fences_of
+from dsdb.storage.columnar.format.pages import ONE_PAGE
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import EVERYTHING, Span, index_span_of

@@ -31,11 +31,11 @@ from dsdb.storage.columnar.blocks.block_rows import (
     with_rows,
     write_contents,
 )
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
-from dsdb.storage.columnar.blocks.history import History, joined
-from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction
 from dsdb.storage.columnar.blocks.runs import grown_rows_max, put_run, runs_kept
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
+from dsdb.storage.columnar.format.history import History, joined
+from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.columnar.point_reads import matches, newest_in_blocks
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.engine.port import WriteBatch

@@ -18,7 +18,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, Bounds
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, Bounds
 from dsdb.storage.columnar.nearest.distances import INFINITE, Distances, Positions, Query, Vectors, slices
 from dsdb.storage.columnar.nearest.request import Metric, Nearest
 from dsdb.storage.columnar.nearest.signatures import Estimator, Signatures

@@ -17,7 +17,7 @@ import numpy as np
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.columnar.scans.all_versions import ROWS_AT_ONCE
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span

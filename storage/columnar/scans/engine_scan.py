@@ -23,9 +23,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.chunk import Patch
-from dsdb.storage.columnar.blocks.directory_entry import Extents
 from dsdb.storage.columnar.caches.column_cache import Cover, merged_bytes
+from dsdb.storage.columnar.format.chunk import Patch
+from dsdb.storage.columnar.format.directory_entry import Extents
 from dsdb.storage.columnar.scans.merge import (
     REGIONS_AT_ONCE_MAX,
     Columns,

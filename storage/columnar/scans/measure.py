@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.columnar.point_reads import block_version
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp

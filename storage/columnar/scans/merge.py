@@ -19,9 +19,9 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.chunk import Patch
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, may_match
 from dsdb.storage.columnar.caches.column_cache import CachedBatch
+from dsdb.storage.columnar.format.chunk import Patch
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, may_match
 from dsdb.storage.columnar.scans.overlaid_column import overlaid
 from dsdb.storage.columnar.scans.regions import Region, Request, regions
 from dsdb.storage.datum import Datum

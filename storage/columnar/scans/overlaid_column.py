@@ -10,7 +10,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.storage.columnar.blocks.chunk import Patch
+from dsdb.storage.columnar.format.chunk import Patch
 
 
 def overlaid(array: pa.Array, patch: Patch) -> pa.Array:

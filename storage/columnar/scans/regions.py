@@ -18,11 +18,11 @@ import numpy.typing as npt
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.chunk import Patch
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, Bounds, may_match
 from dsdb.storage.columnar.caches.column_cache import MergedDelta, merged_bytes
 from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
 from dsdb.storage.columnar.caches.write_tracker import Segment
+from dsdb.storage.columnar.format.chunk import Patch
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, Bounds, may_match
 from dsdb.storage.columnar.scans.overlay import Layer, LayerStream, VersionPicker, cut_layer, merge_layers
 from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.keys import Span, key_after

@@ -16,7 +16,7 @@ from typing import cast
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.columnar.scans.overlay import Layer, VersionPicker, cut_layer, merge_layers
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader
 from dsdb.storage.keys import Span, key_after

@@ -20,8 +20,8 @@ import numpy as np
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.columnar.caches.dead_spans import DeadSpan, KnownDeadSpans
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, SINGLE_ROWS, KeysAndValues, Reader
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp

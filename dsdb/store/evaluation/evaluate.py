@@ -1,0 +1,522 @@
+"""Evaluates reads, refreshes and commits of one range at its leaseholder.  Rule numbers refer to docs/internals/rules.md.
+
+Each function runs without a wait, so it is atomic for all other tasks of the store.  It returns a reply or a command to propose, or it asks
+to be called again: with a fresh timestamp (BumpReply), after a latch (`Blocked`), or after foreign intents are cleared (`IntentsMet`).
+
+Not here: commits over many ranges (`dsdb.store.evaluation.intents`).
+
+Invariants:
+- A read is in the timestamp cache before any other request is evaluated (rule 4).
+- A commit is evaluated once, under its latches, and everything that decides it is read at one moment (rule 8).  A large commit looks up the
+  versions of its keys and of the spans it read beforehand (`CommitLookup`).  No other transaction can change them while the latches and the
+  lease are held.
+- The replica holds the lease when it evaluates a reply.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from itertools import repeat
+from typing import Any, TypeAlias
+
+import msgspec
+
+from dsdb.env.pending import Pending
+from dsdb.kv.errors import (
+    BelowThreshold,
+    Conflict,
+    DeadlinePassed,
+    Gone,
+    InvalidRequest,
+    KeyExists,
+    KvError,
+    LockNotAvailable,
+    Refused,
+    Unavailable,
+)
+from dsdb.kv.ids import AttemptId
+from dsdb.kv.intent_requests import TxnMeta
+from dsdb.kv.requests import (
+    BumpReply,
+    CommitReply,
+    CommitRequest,
+    ReadReply,
+    ReadRequest,
+    RefreshRequest,
+    Reply,
+    ScanReply,
+    ScanRequest,
+    Write,
+)
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.provisional import IntentRows
+from dsdb.storage.columnar.rows import FoldedRows, Rows
+from dsdb.storage.columnar.scans.with_intents import WithIntents
+from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
+from dsdb.storage.keys import Span, key_after, point_span
+from dsdb.storage.mvcc import Intent, IntentsFoundError
+from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.versions import View
+from dsdb.store.concurrency.latches import Latch
+from dsdb.store.replica.replica import Replica
+from dsdb.store.state.commands import CommitCommand
+
+REPLY_BYTES_MAX = 16 * 1024 * 1024
+"""Bytes of values in the reply to a read by key.  A frame between nodes has at most four times as many."""
+SLICE_WRITES = 512
+"""Most writes of a commit that is evaluated without a pause."""
+SLICE_KEYS = 128
+"""Keys of a larger commit whose newest versions are looked up without a pause: 1 ms, and 3 ms or more if they are in columnar blocks."""
+
+Started: TypeAlias = Reply | Pending[Reply] | None
+"""The reply to a request, or to the command that it has proposed; None if it has to wait before that, and has had no effect."""
+Starter: TypeAlias = Callable[[Replica, Any], Started]
+"""Evaluates one type of write without waiting.  Raises IntentsMet, KvError."""
+
+
+class CommitLookup(msgspec.Struct, frozen=True, gc=False):
+    """Versions that a large commit looked up under its latches.  Valid while it holds them and the lease does not change."""
+
+    lease_term: int
+    has_versions: bool = False
+    """`newest_ts` and `existing` cover all keys of the commit."""
+    newest_ts: Timestamp = MIN_TIMESTAMP
+    """Timestamp of the newest version of any key."""
+    existing: bytes | None = None
+    """The first key that exists and must be absent."""
+    unchanged_to: Timestamp = MIN_TIMESTAMP
+    """Up to this timestamp, the spans that the commit read in this range are unchanged, and no foreign intent can change them."""
+
+
+class EvaluationBlocked(Exception):
+    """Base of the exceptions after which evaluation must start again.  They never leave the store."""
+
+
+class Blocked(EvaluationBlocked):
+    """A read must wait for a write that is evaluated and not applied yet."""
+
+    def __init__(self, latch: Latch) -> None:
+        super().__init__("blocked by a latch")
+        self.latch = latch
+
+
+class IntentsMet(EvaluationBlocked):
+    """A request at `ts` met foreign intents.  Clear them without holding latches, then evaluate again."""
+
+    def __init__(
+        self, intents: list[tuple[bytes, Intent]], ts: Timestamp, *, is_write: bool, is_read: bool = False, sees_blocks: bool = False
+    ) -> None:
+        super().__init__(f"{len(intents)} intents in the way")
+        self.intents = intents
+        """User keys and intents.  There may be more."""
+        self.ts = ts
+        self.is_write = is_write
+        """Their transactions must end.  For a read, it is enough to push them above `ts`."""
+        self.is_read = is_read
+        """The request reads values, so it can also read through an intent whose commit timestamp is known."""
+        self.sees_blocks = sees_blocks
+        """The same for block intents that are not exclusive."""
+
+
+class LockMet(KvError):
+    """A write met the lock of another attempt.  Wait for it without holding latches, or pass the error on."""
+
+    def __init__(self, key: bytes) -> None:
+        super().__init__(LockNotAvailable(key))
+
+
+# ---- Reads ----
+
+
+def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
+    """Read keys at `ts` (rules 3 and 4).  Raises Blocked, IntentsMet, KvError."""
+    if request.any_replica and replica.serves_past_read(ts):
+        return _read_past(replica, request, ts)
+    replica.require_lease()
+    keys = request.keys
+    state = replica.machine.state
+    descriptor = state.descriptor
+    start, end = descriptor.start_key, descriptor.end_key
+    latches = replica.latches
+    has_latches = len(latches) > 0
+    for key in keys:
+        if not start <= key < end:
+            replica.require_keys(key, key)
+        if has_latches:
+            latch = latches.blocking_key(key, ts)
+            if latch is not None:
+                raise Blocked(latch)
+    if ts < state.threshold:
+        raise KvError(BelowThreshold(state.threshold))
+    try:
+        view, rows = View(ts, request.attempt, replica.passable, replica.committed, request.sequence), replica.rows
+        if replica.machine.provisional and keys:
+            replica.machine.provisional.check_keys_read(keys, view)
+            rows = rows_seen_by(replica, view, Span(min(keys), key_after(max(keys))))
+        values = rows.get_many(keys, view)
+    except IntentsFoundError as error:
+        raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+    note = replica.cache.note_key
+    for key in keys:
+        note(key, ts, request.attempt)
+    size = sum(map(len, filter(None, values)))
+    replica.read_bytes += size
+    return ReadReply(ts, first_values(values) if size > REPLY_BYTES_MAX and request.may_cut else tuple(values))
+
+
+def intents_seen_by(replica: Replica, view: View, span: Span) -> list[IntentRows]:
+    """Return the block intents of a span whose rows a view sees.  Raises KvError."""
+    seen = replica.machine.provisional.seen_by(view, span)
+    if seen:
+        require_written(replica)
+    return seen
+
+
+def require_written(replica: Replica) -> None:
+    """Raise KvError while the engine refuses a batch, because block intents in memory may then name chunks that it lacks."""
+    if not replica.is_written:
+        raise KvError(Unavailable(f"range {replica.range_id} waits until its disk takes writes"))
+
+
+def rows_seen_by(replica: Replica, view: View, span: Span) -> Rows:
+    """Return a reader of a span's rows that includes the block intents which a view sees.  Do not use it across an await."""
+    if not replica.machine.provisional or not (seen := intents_seen_by(replica, view, span)):
+        return replica.rows
+    return FoldedRows(Blocks(WithIntents(replica.context.blocks, seen), replica.context.column_cache))
+
+
+def first_values(values: Sequence[bytes | None]) -> tuple[bytes | None, ...]:
+    """Return as many values as fit into a reply, and at least one."""
+    size = 0
+    for count, value in enumerate(values):
+        size += len(value or b"")
+        if size > REPLY_BYTES_MAX and count:
+            return tuple(values[:count])
+    return tuple(values)
+
+
+def _read_past(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
+    keys = request.keys
+    replica.require_keys(min(keys), max(keys))
+    threshold = replica.machine.state.threshold
+    if ts < threshold:
+        raise KvError(BelowThreshold(threshold))
+    try:
+        values = replica.rows.get_many(keys, View(ts))
+    except IntentsFoundError:
+        raise KvError(replica.lease_error()) from None
+    return ReadReply(ts, first_values(values) if request.may_cut else tuple(values))
+
+
+def check_span_read(replica: Replica, span: Span, ts: Timestamp, *, is_past: bool = False) -> None:
+    """Check whether this replica may read a span at `ts` now.  Raises Blocked, KvError.
+
+    is_past: the replica may lack the lease, because it has applied everything that will ever lie at or below `ts`.  Latches may be left
+    from an earlier lease of this replica and are ignored, so Blocked is not raised.
+    """
+    if not is_past:
+        replica.require_lease()
+    replica.require_span(span)
+    state = replica.machine.state
+    if ts < state.threshold:
+        raise KvError(BelowThreshold(state.threshold))
+    latch = None if is_past else replica.latches.blocking_span(span, ts)
+    if latch is not None:
+        raise Blocked(latch)
+
+
+def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
+    """Read the rows of spans at `ts` up to the limits, and record the parts that were read.  Raises Blocked, IntentsMet, KvError."""
+    is_past = request.any_replica and replica.serves_past_read(ts)
+    config = replica.context.config
+    view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
+    rows_left, bytes_left = config.scan_rows_max, min(max(request.bytes_max, 1), config.scan_read_bytes_max)
+    replies: list[ScanReply] = []
+    for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
+        if rows_max < 1 or span.start >= span.end:
+            raise KvError(InvalidRequest(f"a scan of {rows_max} rows in {span.start.hex()} to {span.end.hex()}"))
+        check_span_read(replica, span, ts, is_past=is_past)
+        try:
+            if not is_past:
+                replica.machine.provisional.check_span_read(span, view)
+            keys, values, size, is_over = _first_rows(replica, span, view, reverse, min(rows_max, rows_left), bytes_left, request.only_keys)
+        except IntentsFoundError as error:
+            raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+        if size > bytes_left and replies:
+            break
+        done, resume = (span, None) if is_over else _cut_after(span, keys[-1], reverse)
+        if not is_past:
+            replica.cache.note_span(done, ts, request.attempt)
+        replica.read_bytes += size
+        replies.append(ScanReply(ts, tuple(keys), tuple(values), resume))
+        rows_left, bytes_left = rows_left - len(keys), bytes_left - size
+        if rows_left <= 0 or bytes_left <= 0:
+            break
+    return replies[0] if len(replies) == 1 else msgspec.structs.replace(replies[0], more=tuple(replies[1:]))
+
+
+def _first_rows(
+    replica: Replica, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool
+) -> tuple[list[bytes], list[bytes], int, bool]:
+    """Return keys and values up to the limits, but at least one row; the bytes of the values; and whether it has reached the end."""
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    size = 0
+    # A scan backwards knows the newest version of a row only when it has met the next one.
+    rows, chunk_rows = rows_seen_by(replica, view, span), min(rows_max + reverse, SCAN_CHUNK_ROWS)
+    for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
+        keys += chunk_keys
+        values += chunk_values
+        size += sum(map(len, chunk_values))
+        if len(keys) >= rows_max or (size > bytes_max and len(keys) > 1):
+            size -= sum(map(len, values[rows_max:]))
+            del keys[rows_max:], values[rows_max:]
+            while size > bytes_max and len(keys) > 1:
+                keys.pop()
+                size -= len(values.pop())
+            return keys, values, size, False
+    return keys, values, size, True
+
+
+def _cut_after(span: Span, last_key: bytes, reverse: bool) -> tuple[Span, Span | None]:
+    """Divide a span into the part that a scan has read up to a key, and the rest; None if nothing is left."""
+    start, end = span
+    if reverse:
+        return (Span(last_key, end), Span(start, last_key)) if start < last_key else (span, None)
+    return (Span(start, bound), Span(bound, end)) if (bound := key_after(last_key)) < end else (span, None)
+
+
+# ---- Commits ----
+
+
+def check_commit(request: CommitRequest) -> tuple[tuple[bytes, ...], tuple[Write, ...]]:
+    """Return the keys and writes of a commit in key order.  Raises InvalidRequest."""
+    writes = request.writes
+    if len(writes) > 1:
+        writes = tuple(sorted(writes, key=lambda write: write.key))
+    keys = tuple([write.key for write in writes])
+    if not keys or len(set(keys)) != len(keys):
+        raise KvError(InvalidRequest("a commit needs writes, and one of each key"))
+    if request.ts is None and request.has_other_reads:
+        raise KvError(InvalidRequest("a commit with reads in other ranges must say at which timestamp they hold"))
+    return keys, writes
+
+
+def recorded_outcome(replica: Replica, request: CommitRequest | TxnMeta) -> CommitReply | None:
+    """Return the recorded outcome of the attempt (rule 8a), or None.  Raises Refused, Gone (rule 8b)."""
+    machine = replica.machine
+    outcome = machine.outcomes.get(request.attempt)
+    if outcome is not None:
+        if outcome.ts is None:
+            raise KvError(Refused())
+        return CommitReply(outcome.ts)
+    if request.first_ts <= machine.state.floor:
+        raise KvError(Gone())
+    return None
+
+
+def look_up(replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], lookup: CommitLookup) -> CommitLookup:
+    """Add the newest versions of more keys to the lookup of a large commit, under its latches.  Raises IntentsMet, KvError."""
+    require_current(replica, lookup)
+    newest_ts, existing = lookup.newest_ts, lookup.existing
+    met = replica.machine.provisional.foreign_at(keys, None)
+    for write, (standing_ts, is_there, intent) in zip(writes, replica.rows.key_states(keys)):
+        if intent is not None:
+            met.append((write.key, intent))
+        if standing_ts > newest_ts:
+            newest_ts = standing_ts
+        if is_there and write.must_be_absent and existing is None:
+            existing = write.key
+    if met:
+        raise IntentsMet(met, newest_ts, is_write=True)
+    return CommitLookup(lookup.lease_term, has_versions=True, newest_ts=newest_ts, existing=existing, unchanged_to=lookup.unchanged_to)
+
+
+def spans_to_refresh(request: CommitRequest) -> list[Span]:
+    """Return the spans whose refresh may take long; single keys do not."""
+    if request.read_ts is None or (request.ts is not None and request.ts <= request.read_ts):
+        return []
+    return [span for span in request.reads if span.end != span.start + b"\x00"]
+
+
+def require_current(replica: Replica, lookup: CommitLookup) -> None:
+    """Raise KvError if the lease has changed since the lookup."""
+    replica.require_lease()
+    if replica.lease_term != lookup.lease_term:
+        # Even if this replica has the lease again, another leaseholder may have written the keys in between.
+        raise KvError(replica.lease_error())
+
+
+def evaluate_commit(
+    replica: Replica,
+    request: CommitRequest,
+    keys: Sequence[bytes],
+    writes: Sequence[Write],
+    ts: Timestamp,
+    lookup: CommitLookup | None = None,
+) -> CommitCommand | CommitReply | BumpReply:
+    """Evaluate a commit at `ts`, under its latches.  Returns a BumpReply if `ts` is too low.  Raises IntentsMet, KvError."""
+    replica.require_writable()
+    replica.require_keys(keys[0], keys[-1])
+    recorded = recorded_outcome(replica, request)
+    if recorded is not None:
+        return recorded
+    attempt = request.attempt
+    cache = replica.cache
+    if lookup is not None:
+        require_current(replica, lookup)
+    if lookup is None or not lookup.has_versions:
+        bound, newest_ts, existing = bound_of_writes(replica, keys, writes, ts, attempt)
+    else:
+        bound = cache.bound_of_all(keys, ts, attempt)
+        if lookup.newest_ts >= ts:
+            bound = max(bound, lookup.newest_ts)
+        newest_ts, existing = lookup.newest_ts, lookup.existing
+    least = max(cache.low, replica.machine.state.threshold)
+    if bound or ts <= least:
+        return BumpReply(max(bound, least))
+    if request.lows:
+        checks = [(point_span(key), low) for key, low in request.lows]
+        _refresh(replica, (), min([low for _, low in checks]), ts, attempt, searched=checks)
+    if request.reads and request.read_ts is not None and ts > request.read_ts:
+        # Rule 8d.  Most reads are of the keys that are written, whose newest versions have just been looked up.
+        searched: Sequence[Span] = request.reads
+        if lookup is not None and ts <= lookup.unchanged_to:
+            searched = ()
+        elif newest_ts <= request.read_ts:
+            written = set(keys)
+            searched = [span for span in searched if span.start not in written or span.end != span.start + b"\x00"]
+        _refresh(replica, request.reads, request.read_ts, ts, attempt, searched=zip(searched, repeat(request.read_ts)))
+    if existing is not None:
+        # The error tells the client that the key exists at this timestamp, which makes it a read.
+        cache.note_key(existing, ts, None)
+        raise KvError(KeyExists(existing))
+    if request.deadline is not None and ts >= request.deadline:
+        raise KvError(DeadlinePassed(ts))
+    values = tuple([write.value for write in writes])
+    require_unlocked(replica, attempt, keys, values)
+    if request.last_locked:
+        replica.require_keys(request.last_locked, request.last_locked)
+    state = replica.machine.state
+    return CommitCommand(
+        generation=state.descriptor.generation,
+        lease_term=replica.lease_term,
+        floor=next_floor(replica, ts),
+        attempt=attempt,
+        first_ts=request.first_ts,
+        ts=ts,
+        keys=tuple(keys),
+        values=values,
+        closed=replica.newly_closed(),
+    )
+
+
+def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes], values: Sequence[bytes | None]) -> None:
+    """Raise LockMet if a write would overtake the holder of a lock (rule 41).  Later locked reads wait for the write's latch."""
+    if len(replica.locks) and (key := replica.locks.first_locked(attempt, keys, values)) is not None:
+        raise LockMet(key)
+
+
+def bound_of_writes(
+    replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], ts: Timestamp, attempt: AttemptId
+) -> tuple[Timestamp, Timestamp, bytes | None]:
+    """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of their keys' newest version, and the first key that
+    exists and must be absent.  Raises IntentsMet.
+    """
+    cache = replica.cache
+    bound = newest_ts = MIN_TIMESTAMP
+    existing: bytes | None = None
+    met = replica.machine.provisional.foreign_at(keys, None)
+    for write, stored in zip(writes, replica.rows.key_states(keys)):
+        key = write.key
+        standing_ts, is_there, intent = (stored.intent and replica.state_after_cleanup(key, stored.intent)) or stored
+        cached = cache.bound(key, ts, attempt)
+        if cached > bound:
+            bound = cached
+        if intent is not None:
+            met.append((key, intent))
+        if standing_ts > newest_ts:
+            newest_ts = standing_ts
+        if is_there and write.must_be_absent and existing is None:
+            existing = key
+    if met:
+        raise IntentsMet(met, ts, is_write=True)
+    return max(bound, newest_ts) if newest_ts >= ts else bound, newest_ts, existing
+
+
+def _refresh(
+    replica: Replica,
+    spans: Sequence[Span],
+    low: Timestamp,
+    high: Timestamp,
+    attempt: AttemptId,
+    *,
+    searched: Iterable[tuple[Span, Timestamp]],
+) -> None:
+    """Record spans as read at `high`, unless one of `searched` has changed since its timestamp, which is `low` or later.
+
+    The caller knows that the others have not.
+    """
+    threshold = replica.machine.state.threshold
+    if low < threshold:
+        # Garbage collection may have removed a deletion in (low, high].
+        raise KvError(BelowThreshold(threshold))
+    for span in spans:
+        replica.require_span(span)
+    view = View(high, attempt, replica.passable, replica.committed)
+    met: list[tuple[bytes, Intent]] = []
+    for span, since in searched:
+        try:
+            replica.machine.provisional.check_refresh(span, high, attempt, replica.passable)
+            found = replica.rows.changed(span, since, view)
+        except IntentsFoundError as error:
+            met += error.intents
+            continue
+        if found is not None:
+            raise KvError(Conflict(*found))
+    if met:
+        raise IntentsMet(met, high, is_write=False)
+    for span in spans:
+        replica.cache.note_span(span, high, attempt)
+
+
+def refresh(replica: Replica, request: RefreshRequest) -> None:
+    """Check that spans are unchanged in (low, high], and record them as read at `high` (rule 7).  Raises Blocked, IntentsMet, KvError."""
+    for span in request.spans:
+        check_span_read(replica, span, request.high)
+    searched = zip(request.spans, request.lows or repeat(request.low))
+    _refresh(replica, request.spans, request.low, request.high, request.attempt, searched=searched)
+
+
+def record_refresh(replica: Replica, request: RefreshRequest, spans: Sequence[Span]) -> None:
+    """Record spans as read at `high` before they are examined, so that no write at or below it can follow.  Raises Blocked, KvError."""
+    for span in spans:
+        check_span_read(replica, span, request.high)
+    threshold = replica.machine.state.threshold
+    if request.low < threshold:
+        raise KvError(BelowThreshold(threshold))
+    for span in spans:
+        replica.cache.note_span(span, request.high, request.attempt)
+
+
+def check_block_intents(replica: Replica, spans: Sequence[Span], view: View) -> None:
+    """Check that no block intent stops a search for changes in an engine snapshot.  Raises IntentsFoundError.
+
+    Call it before the first pause: no latch keeps a block intent from being resolved, and its rows would be missing from the snapshot.
+    """
+    for span in spans if replica.machine.provisional else ():
+        replica.machine.provisional.check_refresh(span, view.ts, view.own, replica.passable)
+
+
+def next_floor(replica: Replica, ts: Timestamp) -> Timestamp:
+    """Return the floor for a command at `ts`: the current one, or a higher one from time to time (rule 11)."""
+    config = replica.context.config
+    machine = replica.machine
+    floor = machine.state.floor
+    keep = config.outcome_keep_ms << COUNTER_BITS
+    if len(machine.outcomes) > config.outcomes_max and ts > floor:
+        # Drop the older half of the time span that the outcomes cover.
+        oldest = max(floor, machine.oldest_first_ts())
+        return Timestamp(max(floor, oldest + (ts - oldest) // 2)) if ts > oldest else floor
+    wanted = ts - keep
+    if wanted > floor + (config.outcome_floor_step_ms << COUNTER_BITS):
+        return Timestamp(wanted)
+    return floor

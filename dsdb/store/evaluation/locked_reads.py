@@ -1,0 +1,173 @@
+"""Evaluates a read whose locks are granted.  Each function runs without a wait.
+
+A locked read returns the newest version of each row, or reports that this lies above its timestamp.  Under KEY_SHARE, only the existence of
+the row must be up to date, so the read passes the intents and versions that merely change it (rule 41).
+
+Not here: the waits for locks, latches and intents (`lock_request_server`).
+"""
+
+import operator
+from bisect import bisect_left
+from collections.abc import Sequence
+from itertools import compress, pairwise
+
+from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
+from dsdb.kv.ids import AttemptId
+from dsdb.kv.lock_requests import FURTHER_KEYS_MAX, LOCKED_KEYS_MAX, LockedReadReply, LockedReadRequest, LockMode, NewerReply
+from dsdb.kv.requests import ReadRequest
+from dsdb.storage.columnar.point_reads import newest_in_blocks
+from dsdb.storage.keys import Span, key_after
+from dsdb.storage.mvcc import Intent, get_intent, key_states, stored_keys
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.versions import View
+from dsdb.store.evaluation import evaluate
+from dsdb.store.evaluation.evaluate import Blocked, IntentsMet, first_values
+from dsdb.store.replica.replica import Replica
+
+
+def check_served(replica: Replica, keys: Sequence[bytes]) -> None:
+    """Raise KvError unless this replica serves these keys (ascending) now."""
+    replica.require_lease()
+    replica.require_keys(keys[0], keys[-1])
+
+
+def check(replica: Replica, request: LockedReadRequest) -> None:
+    """Raise KvError unless the request is valid here."""
+    keys = request.keys
+    if not 0 < len(keys) <= LOCKED_KEYS_MAX or any(one >= other for one, other in pairwise(keys)):
+        raise KvError(InvalidRequest(f"a locking read needs ascending keys, at most {LOCKED_KEYS_MAX}"))
+    if len(request.write_modes) not in (0, len(keys)):
+        raise KvError(InvalidRequest("locks for writes need one mode for each key"))
+    if further := request.further:
+        is_ascending = keys[-1] < further[0] and all(map(operator.lt, further, further[1:]))
+        if not (is_ascending and request.write_modes and len(further) <= FURTHER_KEYS_MAX and request.mode > LockMode.KEY_SHARE):
+            raise KvError(InvalidRequest(f"further locks need a mode above KEY SHARE and ascending keys, at most {FURTHER_KEYS_MAX}"))
+    check_served(replica, keys)
+
+
+def have_rows(replica: Replica, keys: Sequence[bytes]) -> bool:
+    """Tell whether the newest version of each key is a row."""
+    return all((version := replica.rows.newest_and_intent(key)[0]) is not None and version.value is not None for key in keys)
+
+
+def newest_committed(replica: Replica, keys: Sequence[bytes]) -> Timestamp:
+    """Return the timestamp of the last commit that is known to have written one of some keys."""
+    newest = MIN_TIMESTAMP
+    for key in keys:
+        version, intent = replica.rows.newest_and_intent(key)
+        if version is not None:
+            newest = max(newest, version.ts)
+        if intent is not None and not intent.sequence and intent.ts <= (ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):
+            newest = max(newest, ts)
+    return newest
+
+
+def intents_of(replica: Replica, attempt: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, Intent]]:
+    """Return the intents and block intents of an attempt on some keys."""
+    found = [(key, replica.rows.newest_and_intent(key)[1]) for key in keys]
+    found += replica.machine.provisional.foreign_at(keys, None)
+    return [(key, intent) for key, intent in found if intent is not None and intent.attempt_id == attempt]
+
+
+def keys_under(replica: Replica, keys: Sequence[bytes], intents: Sequence[tuple[bytes, Intent]]) -> list[bytes]:
+    """Return those of some keys that have one of these intents.  A block intent is named by its first key, and holds others."""
+    named, blocks = {(key, intent.attempt_id) for key, intent in intents}, replica.machine.provisional
+    found = {key for key in keys if (intent := get_intent(replica.context.engine, key)) is not None and (key, intent.attempt_id) in named}
+    for block, begin, end in blocks.around(keys):
+        if (block.first_key, block.meta.attempt) in named:
+            found.update(blocks.held(block, keys[begin:end]))
+    return sorted(found)
+
+
+def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> LockedReadReply | NewerReply:
+    """Read locked keys at `ts`, unless a newer version exists.  Raises Blocked, IntentsMet, KvError."""
+    keys = tuple(compress(request.keys, locked))
+    is_borrowed = request.ts is None and ts == request.known_ts
+    if not keys:
+        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), is_borrowed=is_borrowed)
+    check_served(replica, keys)
+    newest, values = _newest(replica, request, keys, ts)
+    if request.write_modes:
+        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), newest=newest)
+    if is_borrowed:
+        ts = max(ts, newest, replica.machine.state.threshold)
+        for key in keys:
+            # The commit reads a present key again (rule 38).  An entry for it would only bump those who change the row.
+            if request.mode is not LockMode.KEY_SHARE or values.get(key) is None:
+                replica.cache.note_key(key, ts, request.attempt)
+    elif request.mode is LockMode.KEY_SHARE:
+        at_ts = evaluate.read(replica, ReadRequest(request.range_id, keys, ts, request.attempt), ts).values
+        if any((value is None) != (values.get(key) is None) for key, value in zip(keys, at_ts)):
+            return NewerReply(newest)
+        values = dict(zip(keys, at_ts))
+    else:
+        if newest > ts:
+            return NewerReply(newest)
+        threshold = replica.machine.state.threshold
+        if ts < threshold:
+            raise KvError(BelowThreshold(threshold))
+        # The newest version of every key lies at or below `ts`, so it is the one at `ts`.
+        for key in keys:
+            replica.cache.note_key(key, ts, request.attempt)
+    found = [values.get(key) for key in request.keys]
+    sent = first_values(found) if request.may_cut and len(found) > 1 else tuple(found)
+    return LockedReadReply(ts, sent, tuple(locked[: len(sent)]), is_borrowed=is_borrowed)
+
+
+def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) -> tuple[Sequence[bytes], Timestamp]:
+    """Return the first further keys that have no lock, intent or write of others, and their newest version if it lies above `ts`."""
+    attempt, provisional, context = request.attempt, replica.machine.provisional, replica.context
+    keys = request.further[: bisect_left(request.further, replica.descriptor.end_key)]
+    keys = keys[: min(replica.locks.count_free(attempt, keys, request.mode), replica.latches.count_unwritten(keys))] if keys else ()
+    taken: list[bytes] = []
+    for block, begin, end in provisional.around(keys):
+        taken += provisional.held(block, keys[begin:end])[:1] if block.meta.attempt != attempt else ()
+    in_delta = sorted(stored_keys(context.engine, keys)) if keys else []
+    states = dict(zip(in_delta, key_states(context.engine, in_delta)))
+    taken += [key for key, state in states.items() if state.intent is not None and state.intent.attempt_id != attempt]
+    if taken:
+        keys = keys[: bisect_left(keys, min(taken))]
+    if not keys:
+        return (), MIN_TIMESTAMP
+    in_blocks = Timestamp(int(newest_in_blocks(context.blocks, keys, ts)[0].max())) if replica.has_blocks else MIN_TIMESTAMP
+    return keys, max([in_blocks, *[state.ts for key, state in states.items() if key <= keys[-1]]])
+
+
+def _newest(
+    replica: Replica, request: LockedReadRequest, keys: Sequence[bytes], ts: Timestamp
+) -> tuple[Timestamp, dict[bytes, bytes | None]]:
+    """Return the timestamp of the newest version of some keys, and their newest values.  Raises Blocked, IntentsMet, KvError."""
+    latches, attempt = replica.latches, request.attempt
+    rows = evaluate.rows_seen_by(replica, View(ts, attempt), Span(keys[0], key_after(keys[-1])))
+    newest = MIN_TIMESTAMP
+    provisional, is_sharing = replica.machine.provisional, request.mode is LockMode.KEY_SHARE
+    met = provisional.foreign_at(keys, attempt, passes_changes=is_sharing)
+    values: dict[bytes, bytes | None] = {}
+    for key in keys:
+        # Wait also for a write above `ts`: after it, this read would have to be repeated.
+        latch = latches.blocking_key(key, MAX_TIMESTAMP)
+        if latch is not None:
+            raise Blocked(latch)
+        version, intent = rows.newest_and_intent(key)
+        if version is not None:
+            newest = max(newest, version.ts)
+            values[key] = version.value
+        if intent is None:
+            continue
+        if not intent.sequence and intent.ts <= (commit_ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):
+            newest, values[key] = max(newest, commit_ts), intent.value
+            if not is_sharing and intent.attempt_id not in replica.cleanups.resolving:
+                replica.context.hurry_cleanup(AttemptId(intent.attempt_id))
+        elif intent.attempt_id != attempt:
+            is_change = values.get(key) is not None and (intent.value is not None or intent.is_rolled_back)
+            if not (is_change and is_sharing):
+                met.append((key, intent))
+        elif not intent.is_rolled_back:
+            # The gateway's buffer no longer has the flushed writes of a large transaction.
+            values[key] = intent.value
+    if is_sharing and provisional and not met:
+        # A row of a block intent that is put where none exists creates one.
+        met = provisional.foreign_at([key for key in keys if values.get(key) is None], attempt)
+    if met:
+        raise IntentsMet(met, ts, is_write=True)
+    return newest, values

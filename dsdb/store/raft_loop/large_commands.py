@@ -1,0 +1,92 @@
+"""Commands with so much work that the Raft loop applies them over several turns: large commits, and resolutions of block intents.
+
+Each part goes into a batch of its own, ahead of the command.  Applying a part again writes the same.
+"""
+
+from dsdb.raft.messages import Entry
+from dsdb.storage import mvcc
+from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.errors import CorruptionError
+from dsdb.store.replica.replica import Replica
+from dsdb.store.state import merging
+from dsdb.store.state.block_merging import BlockMerging, to_merge
+from dsdb.store.state.commands import (
+    Command,
+    CommitCommand,
+    LayChangesCommand,
+    MergeCommand,
+    MergeStepCommand,
+    ResolveCommand,
+    SplitCommand,
+)
+from dsdb.store.state.state_machine import CommitParts, StateMachine
+
+PART_WRITES = 512
+"""Writes of a commit that go into one batch: one or two milliseconds to record and write."""
+
+
+def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Command) -> bool:
+    """Put the next part of a command into the batch.  Return False if the command can be finished in this turn.  Raises CorruptionError."""
+    machine = replica.machine
+    if type(command) is CommitCommand:
+        return len(command.keys) > PART_WRITES and put_commit_part(machine, batch, entry.index, entry.term, command)
+    if replica.damage is not None and isinstance(command, (SplitCommand, MergeStepCommand, MergeCommand)):
+        # The other range would get the damaged data without its mark, and serve it.
+        raise CorruptionError(replica.damage)
+    if type(command) is LayChangesCommand:
+        replica.context.disk_health.unmerged.add(machine.provisional)
+    if type(command) is not ResolveCommand:
+        return False
+    if machine.merging is None:
+        if not to_merge(machine.provisional, command.items) or machine.refusal(entry.term, command) is not None:
+            return False
+        context, ahead = replica.context, replica.context.merges_ahead
+        if not replica.is_leader and (ended := ahead.begin(machine, command.items)) is not None:
+            ahead.waiting[replica.range_id] = ended
+            return True
+        intents = ((machine.provisional.rows_of(block), commit_ts) for block, commit_ts in to_merge(machine.provisional, command.items))
+        computed = ahead.take(machine, command.items)
+        machine.merging = computed or BlockMerging(
+            context.engine,
+            intents,
+            machine.descriptor.end_key,
+            context.config,
+            context.disk_health.has_room,
+            cache=context.column_cache,
+        )
+        machine.fold_invalidations += 1
+        replica.has_blocks = True
+    return machine.merging.take_step(batch)
+
+
+def put_commit_part(machine: StateMachine, batch: WriteBatch, index: int, term: int, command: CommitCommand) -> bool:
+    """Put the next part of a large commit into the batch.
+
+    Returns False if `apply` must do the rest: the last part, and everything besides the writes.
+    """
+    parts = machine.parts
+    if parts is None or parts.index != index:
+        if not _takes_effect(machine, term, command):
+            return False
+        parts = machine.parts = CommitParts(index, command)
+    end = parts.done + PART_WRITES
+    if end >= len(command.keys):
+        return False
+    ts, put = command.ts, mvcc.put
+    for key, value in zip(command.keys[parts.done : end], command.values[parts.done : end]):
+        put(batch, key, ts, value)
+    parts.done = end
+    return True
+
+
+def _takes_effect(machine: StateMachine, term: int, command: CommitCommand) -> bool:
+    """Return whether `apply` will perform the writes of a commit."""
+    descriptor = machine.descriptor
+    return (
+        command.lease_term == term
+        and not merging.is_frozen(machine.state)
+        and command.attempt not in machine.outcomes
+        and command.first_ts > max(command.floor, machine.state.floor)
+        and descriptor.start_key <= command.keys[0]
+        and command.keys[-1] < descriptor.end_key
+    )

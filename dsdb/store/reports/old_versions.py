@@ -1,0 +1,79 @@
+"""Estimates which ranges led here have old versions, for garbage collection (`dsdb.jobs.garbage_collection`).
+
+Counters of writes begin at zero after a restart, a split or a Raft snapshot.  The stored data then tells what was written before.
+
+Invariants:
+- An estimate reads the directory of a range's blocks, and the beginning of its delta: some milliseconds.
+"""
+
+from itertools import islice
+from typing import NamedTuple
+
+from dsdb.kv.ids import RangeId
+from dsdb.storage.engine.port import Family
+from dsdb.storage.errors import CorruptionError
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.versions import INTENT, SUFFIX_BYTES, suffix_ts
+from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
+
+RANGE_BYTES_MIN = 256 << 10
+"""Smaller ranges are not examined: they have little to give back."""
+SAMPLE_ROWS = 16
+"""Versions of the delta, and blocks, that tell the size of rows."""
+
+
+class StoredVersions(NamedTuple):
+    """Versions that may be garbage, or may have made garbage.  is_complete: the whole delta was seen."""
+
+    versions: int = 0
+    newest: Timestamp = MIN_TIMESTAMP
+    is_complete: bool = True
+
+
+class OldVersions:
+    """One for each store."""
+
+    def __init__(self, context: StoreContext, leaseholders: dict[RangeId, Replica]) -> None:
+        self._context = context
+        self._leaseholders = leaseholders
+
+    def write_counts(self) -> dict[RangeId, int]:
+        """Return the number of writes applied in each range led here, since this store opened or the range was created."""
+        return {range_id: replica.machine.writes for range_id, replica in sorted(self._leaseholders.items()) if replica.is_leader}
+
+    def find(self, range_id: RangeId) -> StoredVersions:
+        """Estimate the versions of a range that no collection has examined.  Raises KvError."""
+        replica = self._large(range_id)
+        if replica is None:
+            return StoredVersions()
+        span, threshold = replica.descriptor.span, replica.machine.state.threshold
+        try:
+            entries = [entry for entry in self._context.blocks.entries(span) if entry.history_rows and entry.max_ts > threshold]
+            chunks = self._context.engine.scan(Family.DELTA, *span)
+            keys, values = next(chunks, ([], []))
+            is_complete = next(chunks, None) is None
+        except CorruptionError as error:
+            raise self._context.on_unreadable(range_id, error) from error
+        stamps = [suffix_ts(key[-SUFFIX_BYTES:]) for key, value in zip(keys, values) if value[:1] != INTENT]
+        stamps = [ts for ts in stamps if ts > threshold]
+        newest = max([*stamps, *(entry.max_ts for entry in entries)], default=MIN_TIMESTAMP)
+        return StoredVersions(len(stamps) + sum(entry.history_rows for entry in entries), newest, is_complete)
+
+    def row_kilobytes(self, range_id: RangeId) -> int:
+        """Estimate the size of a range's rows, at least 1.  Raises KvError."""
+        replica = self._large(range_id)
+        if replica is None:
+            return 1
+        span = replica.descriptor.span
+        try:
+            entries = list(islice(self._context.blocks.entries(span), SAMPLE_ROWS))
+            _, values = next(self._context.engine.scan(Family.DELTA, *span, chunk_rows=SAMPLE_ROWS), ([], []))
+        except CorruptionError as error:
+            raise self._context.on_unreadable(range_id, error) from error
+        sizes = [*map(len, values), *(entry.stored_bytes // (entry.rows + entry.history_rows) for entry in entries)]
+        return max(max(sizes, default=0) >> 10, 1)
+
+    def _large(self, range_id: RangeId) -> Replica | None:
+        replica = self._leaseholders.get(range_id)
+        return replica if replica is not None and replica.machine.applied.size_bytes >= RANGE_BYTES_MIN else None

@@ -1,0 +1,135 @@
+"""Store liveness: promises of support between pairs of stores.  The leases and elections of all their ranges rest on them.
+
+    supported                              supporter
+      │ sent_at ── SupportRequest ───────────▶ │ receipt
+      │ ◀───────── SupportGrant(period) ────── │ promises until receipt + duration
+      │ counts until sent_at + duration        │
+      │            × (1 − drift)               │ ends: its replicas may campaign and vote again; the next promise is a new period
+
+A request is received after it was sent, so the supported store stops relying on a promise before the supporter ends it, whatever the two
+clocks show.
+
+Invariants:
+- A promise can only be extended.  Nothing but time ends it.
+- A store forgets its promises at a restart.  So it does not vote until the longest of them must have ended (`is_barred`).
+- A grant counts only for a request of the store's current run.
+- A period of support belongs to one run.  Runs have no order and frames may be late, so another run waits until the promise has ended.
+
+Sans-I/O: the time is an argument; the caller sends and receives the frames.
+"""
+
+import math
+from collections import deque
+
+import msgspec
+
+from dsdb.kv.ids import StoreId
+from dsdb.store.shared.messages import SupportGrant, SupportRequest
+
+PAUSE_S = 2.0
+"""The pause that a store of a released version announces before it collects garbage."""
+ROUND_TRIPS_KEPT = 8
+"""The round-trip time to a store is the least of so many, because a busy store answers late."""
+
+
+class _Support(msgspec.Struct, gc=False):
+    """A promise of another store to this one."""
+
+    until: float
+    """Time on our clock."""
+    period: int
+
+
+class Liveness:
+    """The promises that a store gave and received."""
+
+    def __init__(self, *, now: float, incarnation: int, duration_s: float, drift_max: float) -> None:
+        """now: a time by which any earlier run of this store had ended."""
+        self._incarnation = incarnation
+        self._duration_s = duration_s
+        self._drift_max = drift_max
+        self.barred_until = now + duration_s * (1 + 2 * drift_max)
+        """The end of the longest promise that an earlier run may have given."""
+        self._supports: dict[StoreId, _Support] = {}
+        self._promises: dict[StoreId, float] = {}
+        """Store → end of our promise to it, on our clock; removed by `lapsed`."""
+        self._periods: dict[StoreId, int] = {}
+        """Store → period of our current or last promise to it."""
+        self._incarnations: dict[StoreId, int] = {}
+        """Store → the run that got that promise."""
+        self._round_trips: dict[StoreId, deque[float]] = {}
+        """Store → the seconds that its last grants and their requests were on their way."""
+
+    # ---- Support that this store receives ----
+
+    def request(self, now: float, *, may_wait: bool = False) -> SupportRequest:
+        """Create a request whose support counts from now.
+
+        may_wait: the grant may wait for another frame.
+        """
+        return SupportRequest(self._incarnation, now, self._duration_s, may_wait)
+
+    def take_grant(self, sender: StoreId, grant: SupportGrant) -> bool:
+        """Count a promise.  Return whether it begins a new period, in which nothing is acknowledged yet."""
+        if grant.incarnation != self._incarnation:
+            return False
+        until = grant.sent_at + grant.duration_s * (1 - self._drift_max)
+        support = self._supports.get(sender)
+        if support is None or support.period != grant.period:
+            if support is not None and until <= support.until:
+                # A late grant from an earlier period: frames keep their order within a connection, but not across connections.
+                return False
+            self._supports[sender] = _Support(until, grant.period)
+            return True
+        support.until = max(support.until, until)
+        return False
+
+    def time_grant(self, sender: StoreId, grant: SupportGrant, now: float) -> None:
+        """Learn the round-trip time to a store."""
+        if grant.incarnation == self._incarnation and grant.held_s is not None:
+            self._round_trips.setdefault(sender, deque(maxlen=ROUND_TRIPS_KEPT)).append(max(now - grant.sent_at - grant.held_s, 0.0))
+
+    def round_trip_s(self, now: float) -> float:
+        """Return the round-trip time to the farthest store that supports this one; 0 if there is none."""
+        return max([min(times) for store, times in self._round_trips.items() if self.supported_until(store) > now], default=0.0)
+
+    def supported_until(self, store: StoreId) -> float:
+        """Return until when a store supports this one; 0 if it never did."""
+        support = self._supports.get(store)
+        return 0.0 if support is None else support.until
+
+    # ---- Support that this store gives ----
+
+    def is_other_run(self, sender: StoreId, request: SupportRequest) -> bool:
+        """Return whether our current or last promise to a store went to another run, earlier or later, than the one that asks."""
+        return self._incarnations.get(sender, request.incarnation) != request.incarnation
+
+    def take_request(self, sender: StoreId, request: SupportRequest, now: float, new_period: int) -> tuple[SupportGrant, bool]:
+        """Promise the requested support.  Return the grant, and whether it begins a new period, which gets the name `new_period`."""
+        is_new = sender not in self._promises
+        if is_new:
+            self._periods[sender] = new_period
+            self._incarnations[sender] = request.incarnation
+        duration_s = min(request.duration_s, self._duration_s)
+        until = now + duration_s + (PAUSE_S if request.will_pause else 0.0)
+        self._promises[sender] = max(self._promises.get(sender, until), until)
+        return SupportGrant(request.incarnation, request.sent_at, duration_s, self._periods[sender], 0.0), is_new
+
+    def promises(self, store: StoreId) -> bool:
+        """Return whether a promise to a store stands.  It does until `lapsed` has returned the store."""
+        return store in self._promises
+
+    def lapsed(self, now: float) -> list[StoreId]:
+        """Remove the promises that have ended.  Return their stores, ascending."""
+        ended = sorted(store for store, until in self._promises.items() if until <= now)
+        for store in ended:
+            del self._promises[store]
+        return ended
+
+    def next_lapse(self) -> float:
+        """Return when the first promise ends unless it is renewed."""
+        return min(self._promises.values(), default=math.inf)
+
+    def is_barred(self, now: float) -> bool:
+        """Return whether a promise of an earlier run of this store may still stand."""
+        return now < self.barred_until
