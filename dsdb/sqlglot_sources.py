@@ -1,4 +1,4 @@
-"""Makes Python load sqlglot from its sources, because the parser subclasses it.
+"""Makes Python load sqlglot from its sources, because the parser subclasses its nodes.
 
 The package sqlglotc puts compiled modules beside those sources.  Python prefers them, and their classes cannot be subclassed.  Released
 versions of dsdb required that package, and pip leaves it installed at an upgrade.

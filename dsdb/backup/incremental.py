@@ -27,7 +27,7 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import InvalidCatalogNameError, InvalidParameterError, UndefinedTableError
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.transactions import LeafStage, Transaction, VersionBatch
 from dsdb.sql.rows.result_columns import ResultColumn

@@ -6,5 +6,6 @@ schema                  CREATE, ALTER and DROP of objects
 admin, rights, transfer, plpgsql
 session                 transactions, settings, cursors, calls
 object_names, phrases   parts that many statements have
-dialect                 the tokenizer, and the one parser that all of these use: names, types, expressions, queries, writes
+dialect                 the one parser that all of these use: names, types, expressions, queries, writes
+cursor, tokenizer       tokens, and a position among them
 """

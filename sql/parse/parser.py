@@ -21,7 +21,6 @@ from sqlglot import exp
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.commands import SimpleStatement, parse_command
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.dialect.tokenizer import split_statements, tokenize
 from dsdb.sql.parse.phrases import is_string
 from dsdb.sql.parse.schema.tables import CreateTableStatement, select_into
 from dsdb.sql.parse.session.calls import (
@@ -34,7 +33,7 @@ from dsdb.sql.parse.session.cursors import (
 )
 from dsdb.sql.parse.session.explain_options import ExplainOptions, take_explain_options
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
-from dsdb.sql.parse.text_limits import check_text
+from dsdb.sql.parse.tokenizer import check_text, split_statements, tokenize
 from dsdb.sql.parse.trees import START, walk
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
 from dsdb.sql.text.fingerprint import Literals

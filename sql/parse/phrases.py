@@ -3,11 +3,10 @@
 from collections.abc import Container, Iterator
 from contextlib import contextmanager
 
-from sqlglot.tokenizer_core import TokenType
-
 from dsdb.sql.errors import NumericOutOfRangeError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.text.characters import ascii_upper, is_digits
 from dsdb.sql.text.keywords import RESERVED
 
@@ -32,11 +31,6 @@ def hinting_at(syntax: str) -> Iterator[None]:
 def take_before_name(parser: Parser, word: str) -> bool:
     """Take an optional keyword, unless it is itself the name that would follow it."""
     return parser.is_name((), 1) and parser.take(word)
-
-
-def take_columns(parser: Parser) -> tuple[str, ...]:
-    """Take `[(column, …)]`."""
-    return tuple(parser.wrapped_list(parser.word)) if parser.peek() == "(" else ()
 
 
 def take_dotted(parser: Parser) -> tuple[str, ...]:
@@ -84,12 +78,12 @@ def take_as_of(parser: Parser) -> str | None:
 
 def is_number(parser: Parser) -> bool:
     """Tell whether a number or its sign comes next."""
-    return parser.kind() is TokenType.NUMBER or parser.peek() in ("+", "-")
+    return parser.kind() is TokenKind.NUMBER or parser.peek() in ("+", "-")
 
 
 def is_string(parser: Parser) -> bool:
     """Tell whether a string literal comes next."""
-    return parser.kind() is TokenType.STRING
+    return parser.kind() is TokenKind.STRING
 
 
 def take_signed(parser: Parser) -> int:
@@ -100,7 +94,7 @@ def take_signed(parser: Parser) -> int:
 def take_number(parser: Parser) -> str:
     """Take a number, which may have a sign, as text."""
     sign = parser.take_one("+", "-").strip("+")
-    if parser.kind() is not TokenType.NUMBER:
+    if parser.kind() is not TokenKind.NUMBER:
         raise parser.error()
     parser.index += 1
     return sign + parser.tokens[parser.index - 1].text

@@ -43,8 +43,6 @@ ITEM_BYTES = 100
 """Memory of an item of an array parameter: as a Python value, as Arrow, and in the engine."""
 TOKEN_BYTES = 1_500
 """Memory for each token of a statement: of its parsed tree, its bound tree and its plan."""
-UNCOUNTED_TOKENS = 50_000
-"""So many tokens run whatever memory the session has left."""
 SAMPLED_ROWS = 50
 """Rows whose size is determined, of each part."""
 

@@ -14,7 +14,8 @@ import trio
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.resources.memory_budget import TOKEN_BYTES, UNCOUNTED_TOKENS, Holding
+from dsdb.sql.parse.tokenizer import UNCOUNTED_TOKENS
+from dsdb.sql.resources.memory_budget import TOKEN_BYTES, Holding
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.text.scanner import statement_spans
 

@@ -13,7 +13,7 @@ Invariants:
 - A masked text has the length of its text, so a span of one is a span of the other.
 - Scanning never fails: a part that is not closed extends to the end of the text.  Only `value_of` checks what a part contains.
 
-Not here: keywords, numbers and operators (`dsdb.sql.parse.dialect.tokenizer`).
+Not here: keywords, numbers and operators (`dsdb.sql.parse.tokenizer`).
 """
 
 import enum

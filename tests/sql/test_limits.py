@@ -19,7 +19,7 @@ from dsdb.sql.catalog.descriptors import (
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.plpgsql.tokens import tokens_of
-from dsdb.sql.parse.text_limits import check_text, check_token_count
+from dsdb.sql.parse.tokenizer import check_text, check_token_count
 from dsdb.sql.resources import limits
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.planning import StatementPlanner

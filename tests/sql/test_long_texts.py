@@ -6,8 +6,8 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.dialect.tokenizer import tokenize
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.parse.tokenizer import tokenize
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
@@ -33,9 +33,9 @@ def test_a_long_text_has_the_tokens_of_its_parts(seed: int) -> None:
     parts = random.Random(seed).choices(PARTS, k=2_000)
     expected, offset = [], 0
     for part in parts:
-        expected += [(token.token_type, token.text, token.start + offset, token.end + offset) for token in tokenize(part)]
+        expected += [(token.kind, token.text, token.start + offset, token.end + offset) for token in tokenize(part)]
         offset += len(part)
-    assert [(token.token_type, token.text, token.start, token.end) for token in tokenize("".join(parts))] == expected
+    assert [(token.kind, token.text, token.start, token.end) for token in tokenize("".join(parts))] == expected
 
 
 def test_an_error_in_a_long_text_has_its_position() -> None:

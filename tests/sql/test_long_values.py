@@ -7,7 +7,7 @@ import pytest
 
 import dsdb
 from dsdb.sql.bind.queries import cell_shapes as shapes
-from dsdb.sql.parse import parser, text_limits
+from dsdb.sql.parse import parser, tokenizer
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.text.scanner import statement_spans
 
@@ -164,7 +164,7 @@ def test_volatile_cells_are_evaluated_for_each_row_in_order(connection):
 def test_the_binder_works_once_for_each_shape(connection, monkeypatch):
     parsed = []
     monkeypatch.setattr(shapes, "_parsed", lambda text, parse=shapes._parsed: parsed.append(text) or parse(text))
-    monkeypatch.setattr(text_limits, "TOKENS_MAX", 500)
+    monkeypatch.setattr(tokenizer, "TOKENS_MAX", 500)
     connection.execute("CREATE TABLE history (id int PRIMARY KEY, at timestamptz, n numeric DEFAULT 1, x text, d date)")
     rows = rows_of(["NOW()", "NULL"], ["DEFAULT", "#.5", "'#.5'::numeric"], ["lower('X#')", "'#'"], ["DATE '2024-01-01' + #"], count=3_000)
     assert connection.execute(f"INSERT INTO history VALUES {rows}").rowcount == 3_000
@@ -195,7 +195,7 @@ def test_a_long_case_takes_the_first_equal_branch(connection):
 
 
 def test_limits_count_for_each_statement_of_a_script(connection, monkeypatch):
-    monkeypatch.setattr(text_limits, "TOKENS_MAX", 500)
+    monkeypatch.setattr(tokenizer, "TOKENS_MAX", 500)
     script = "CREATE TABLE dumped (id int, x text);\n" + "".join(
         f"-- a; b\nINSERT INTO dumped VALUES ({n}, ';{n}');\n" for n in range(1_100)
     )

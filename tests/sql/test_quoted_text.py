@@ -24,9 +24,9 @@ from dsdb.session.statement_statistics import form_of
 from dsdb.sql import parse
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.dialect.tokenizer import tokenize
 from dsdb.sql.parse.parser import parse_expression, parse_statements, parse_type
 from dsdb.sql.parse.schema.indexes import ColumnName
+from dsdb.sql.parse.tokenizer import tokenize
 from dsdb.sql.parse.transfer.copy_command import split_copies
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.session.state.session_state import SessionState

@@ -12,8 +12,8 @@ import pytest
 from dsdb.env import Address
 from dsdb.protocol.postgres.frames import Fields, message
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.dialect.tokenizer import split_statements, tokenize
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.parse.tokenizer import split_statements, tokenize
 from tests.node.hosts import Host, Hosts, simulate
 from tests.session.postgres_client import SYNC, Client, bind, describe, execute, parse, text
 from tests.sql.test_statement_scripts import SCRIPTS

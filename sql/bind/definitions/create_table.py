@@ -15,7 +15,7 @@ from dsdb.sql.bind.definitions.tables import TableDefinition, check_storable, ch
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.errors import InvalidObjectDefinitionError, SqlError, SqlSyntaxError, WrongObjectTypeError
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.partitions import PartitionBy
 from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.parse.schema.tables import CreateTableStatement, Like, TableElement

@@ -31,7 +31,7 @@ from dsdb.sql.errors import (
     InvalidParameterError,
     UndefinedColumnError,
 )
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.schema.indexes import ColumnName, CreateIndexStatement, IndexKey
 from dsdb.sql.parse.schema.storage import StorageParameter

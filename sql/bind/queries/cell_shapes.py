@@ -46,7 +46,7 @@ from dsdb.sql.bind.relational import ParameterTable
 from dsdb.sql.bind.rewriting import has_query, is_volatile, rewritten
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_general
-from dsdb.sql.parse.text_limits import check_token_count
+from dsdb.sql.parse.tokenizer import check_token_count
 from dsdb.sql.parse.trees import START, copy_of, find_all, walk
 from dsdb.sql.parse.values_cells import ValuesCells
 from dsdb.sql.text.fingerprint import joined

@@ -16,7 +16,7 @@ from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.rights.policies import PolicyStatement
 from dsdb.sql.parse.schema.alter_actions import (
     AddConstraint,

@@ -13,7 +13,7 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import InvalidColumnReferenceError
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.parser import ParsedStatement, parse_general
 from dsdb.sql.text.names import quoted_name
 

@@ -7,9 +7,9 @@ VACUUM (ANALYZE, VERBOSE, …) [table [(column, …)], …]
 
 import msgspec
 
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import switch_of, take_before_name, take_columns, take_options
+from dsdb.sql.parse.phrases import switch_of, take_before_name, take_options
 from dsdb.sql.text.keywords import word_set
 
 _ANALYZE_OPTIONS = word_set("verbose skip_locked")
@@ -54,4 +54,4 @@ def _switches(options: dict[str, str]) -> dict[str, bool]:
 
 
 def _tables(parser: Parser) -> tuple[tuple[TableName, tuple[str, ...]], ...]:
-    return tuple(parser.listed(lambda: (parser.name(), take_columns(parser)))) if parser.peek() else ()
+    return tuple(parser.listed(lambda: (parser.name(), parser.columns()))) if parser.peek() else ()

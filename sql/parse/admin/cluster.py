@@ -9,7 +9,7 @@ CANCEL JOB 17                        CANCEL STATEMENT 3000000017          CANCEL
 
 import msgspec
 
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.session.settings import take_setting_value
 

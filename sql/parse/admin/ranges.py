@@ -17,7 +17,7 @@ from sqlglot import exp
 
 from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
 from dsdb.sql.parse.admin.cluster import ScatterStatement
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_value
 from dsdb.sql.ports.placement_constraints import Constraints, read_constraints

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.phrases import take_dotted

@@ -1,10 +1,10 @@
-"""dsdb's dialect of sqlglot: PostgreSQL's tokens, and its grammar of types, expressions, queries and writes.
+"""PostgreSQL's grammar of types, expressions, queries and writes.
 
-    text ─▶ `tokenizer` ─▶ tokens ─▶ `grammar.Parser` ─▶ a tree of sqlglot's nodes and of those in `nodes`
+    tokens ─▶ `grammar.Parser` ─▶ a tree of sqlglot's nodes and of those in `nodes`
 
 The parser is a stack of classes, each of which adds productions:
 
-    cursor ▸ types ▸ calls ▸ operands ▸ json_syntax ▸ expressions ▸ sources ▸ queries ▸ grammar (writes)
+    `dsdb.sql.parse.cursor` ▸ types ▸ calls ▸ operands ▸ json_syntax ▸ expressions ▸ sources ▸ queries ▸ grammar (writes)
 
 A production starts at the cursor, stops at the first token that is not its own, and returns a finished tree.
 

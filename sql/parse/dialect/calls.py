@@ -6,12 +6,12 @@ Each call is an `exp.Anonymous` with its name, except those of `_SPECIAL`.
 from collections.abc import Callable
 
 from sqlglot import exp
-from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME
+from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.dialect.types import TypeGrammar
+from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.parse.trees import HAS_COMMAS
 
 NORMAL_FORMS = ("NFC", "NFD", "NFKC", "NFKD")
@@ -120,8 +120,8 @@ class CallGrammar(TypeGrammar):
 
     def _extract(self) -> exp.Expr:
         at, kind = self.index, self.kind()
-        text = self.string() if kind is TokenType.STRING else self.word(NO_NAME)
-        field = exp.Var(this=text.upper()) if kind is TokenType.VAR else self.located(exp.Literal.string(text), at)
+        text = self.string() if kind is TokenKind.STRING else self.word(NO_NAME)
+        field = exp.Var(this=text.upper()) if kind is TokenKind.WORD else self.located(exp.Literal.string(text), at)
         self.expect_one("FROM", ",")  # Lenient: the comma
         return exp.Extract(this=field, expression=self.scalar())
 

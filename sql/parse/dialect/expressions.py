@@ -8,14 +8,14 @@ Lenient: all levels associate to the left, whereas PostgreSQL refuses `a < b = c
 from functools import lru_cache
 
 from sqlglot import exp
-from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.catalog.stored.texts import OPERATOR_SCHEMA
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.calls import NORMAL_FORMS
-from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.json_syntax import JsonGrammar
 from dsdb.sql.parse.dialect.nodes import INFIX_NODES, PREFIX_NODES, SPELLING, CatalogCall, PrefixOperator, Spelling, UserOperator, symbol_of
+from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, RESERVED, UNRESERVED, word_set
 
 _OR, _AND, _NOT, _IS, _EQUALITY, _ORDER, _PATTERN, _OTHER, _SUM, _PRODUCT, _POWER, _ZONE, _COLLATE, _SIGN = range(1, 15)
@@ -55,7 +55,7 @@ _KNOWN_SYMBOLS = frozenset({*INFIX_NODES, *PREFIX_NODES, "!=", "==", "!~", "!~*"
 _SYMBOL_CHARS_MAX = 63
 _KEYWORDS = RESERVED | FUNCTION_NAMES | COLUMN_NAMES | UNRESERVED
 _OPERAND_WORDS = word_set("( ANY ALL SOME ARRAY CASE CAST COALESCE ROW NULL TRUE FALSE NAME KEY VALUE DATA")
-_OPERAND_KINDS = (TokenType.NUMBER, TokenType.STRING, TokenType.PARAMETER)
+_OPERAND_KINDS = (TokenKind.NUMBER, TokenKind.STRING, TokenKind.PARAMETER)
 """These words and tokens begin an operand, and cannot follow one."""
 ENDS_OUTPUT = word_set(
     ", ) ; FROM INTO WHERE GROUP HAVING WINDOW UNION INTERSECT EXCEPT ORDER LIMIT OFFSET FETCH FOR ON RETURNING WITH"
@@ -242,7 +242,7 @@ class ExpressionGrammar(JsonGrammar):
 
     def _word_level(self, *, is_restricted: bool, is_output: bool) -> int:
         """Return the level of the operator that the next word begins; 0 if it begins none here."""
-        word, following = self.peek(), self.after(1)
+        word, following = self.words[self.index : self.index + 2]
         if word in _SECOND_WORDS and following not in _SECOND_WORDS[word] and not (self.is_stored and self.is_at("NOT", "IS")):
             return 0
         # Lenient: a restricted expression of PostgreSQL has no AT TIME ZONE, and IS only before DISTINCT.
@@ -257,7 +257,7 @@ class ExpressionGrammar(JsonGrammar):
 
     def _ends_output(self, ahead: int = 0) -> bool:
         """Tell whether the next word, or a later one, ends an output column.  Some such words are also tolerated as names."""
-        word, following = self.after(ahead), self.after(ahead + 1)
+        word, following = self.words[self.index + ahead : self.index + ahead + 2]
         if word in ("GROUP", "ORDER"):
             return following == "BY"
         if word in ("LIMIT", "OFFSET", "WINDOW"):

@@ -3,7 +3,7 @@
 from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_NAME
+from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.nodes import CurrentOf, OverridingInsert, VersionedReturning
 from dsdb.sql.parse.dialect.queries import QueryGrammar
 from dsdb.sql.parse.dialect.sources import with_joins

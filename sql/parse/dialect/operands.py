@@ -1,12 +1,12 @@
 """The grammar of operands: constants, parameters, columns, parentheses, arrays and CASE, with their subscripts, fields and casts."""
 
 from sqlglot import exp
-from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
+from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, NO_OPTIONAL_NAME
 from dsdb.sql.parse.dialect.calls import CallGrammar
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME, NO_OPTIONAL_NAME
 from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
+from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.resources.limits import PARAMETERS_MAX
 from dsdb.sql.text.keywords import word_set
 
@@ -27,8 +27,8 @@ CONTINUES_QUERY = word_set("UNION INTERSECT EXCEPT ORDER LIMIT OFFSET FETCH FOR"
 _NO_CALL = (NO_FUNCTION | word_set("ALL SOME IN DEFAULT END LIMIT ASC DESC VALUES BETWEEN")) - VALUE_WORDS.keys()
 _KEYWORDS = NO_OPTIONAL_NAME | {"EXISTS"}
 _COLUMN_PARTS = ("this", "table", "db", "catalog")
-_NAMES = (TokenType.VAR, TokenType.IDENTIFIER)
-_NUMBER, _STRING = TokenType.NUMBER, TokenType.STRING
+_NAMES = (TokenKind.WORD, TokenKind.QUOTED_NAME)
+_NUMBER, _STRING = TokenKind.NUMBER, TokenKind.STRING
 
 
 class OperandGrammar(CallGrammar):
@@ -45,7 +45,7 @@ class OperandGrammar(CallGrammar):
         if not word:
             raise self.error()
         token = self.tokens[at]
-        kind = token.token_type
+        kind = token.kind
         if kind in _NAMES:
             return (self._keyword_operand(word) if word in _KEYWORDS else None) or self._named()
         if kind is _NUMBER or kind is _STRING:
@@ -56,9 +56,9 @@ class OperandGrammar(CallGrammar):
             return self._parenthesized()
         if self._is_parameter():
             return self._parameter()
-        if kind in (TokenType.BIT_STRING, TokenType.HEX_STRING):
+        if kind in (TokenKind.BIT_STRING, TokenKind.HEX_STRING):
             self.index += 1
-            return self.located((exp.BitString if kind is TokenType.BIT_STRING else exp.HexString)(this=token.text), at)
+            return self.located((exp.BitString if kind is TokenKind.BIT_STRING else exp.HexString)(this=token.text), at)
         if self.take("{", "FN"):  # Lenient
             called = self.call()
             self.expect("}")
@@ -115,16 +115,17 @@ class OperandGrammar(CallGrammar):
         return node
 
     def _column(self, parts: list[exp.Expr]) -> exp.Expr:
-        if len(parts) == 1:
-            return exp.Column(this=parts[0])
+        if len(parts) <= 2:
+            return exp.Column(this=parts[0]) if len(parts) == 1 else exp.Column(this=parts[1], table=parts[0])
         return self.dotted([exp.Column(**dict(zip(_COLUMN_PARTS, reversed(parts[:4])))), *parts[4:]])
 
     def _is_parameter(self) -> bool:
-        return self.kind() in (TokenType.PARAMETER, TokenType.PLACEHOLDER)
+        word = self.words[self.index]
+        return word == "?" or (word[:1] == "$" and word != "$")
 
     def _parameter(self) -> exp.Parameter:
         """Take `$n`, or `?`, which gets the next number."""
-        at, position, digits = self.index, self.position(), self.peek()[1:]
+        at, position, digits = self.index, self.tokens[self.index].start + 1, self.words[self.index][1:]
         if self.parameters and bool(digits) == bool(self._marks):
             raise SqlSyntaxError("parameters are written either ? or $1, not both in one statement", position=position)
         if not digits:

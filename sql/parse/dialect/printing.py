@@ -3,6 +3,7 @@
 from typing import ClassVar
 
 from sqlglot import ErrorLevel, exp
+from sqlglot.dialects.postgres import Postgres
 from sqlglot.generators.postgres import PostgresGenerator
 
 from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonMember
@@ -39,4 +40,4 @@ class _Generator(PostgresGenerator):
 
 def sql_of(node: exp.Expr) -> str:
     """Print a parsed node.  The text may lack clauses, or need more parentheses."""
-    return _Generator(dialect="postgres", unsupported_level=ErrorLevel.IGNORE).generate(node)
+    return _Generator(dialect=Postgres, unsupported_level=ErrorLevel.IGNORE).generate(node)

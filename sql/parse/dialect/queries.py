@@ -1,17 +1,20 @@
 """The grammar of queries: WITH, SELECT, set operations, and the clauses that order, limit and lock their rows."""
 
 from sqlglot import exp
-from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.dialect.cursor import NO_NAME
+from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.nodes import BREADTH, CYCLE, DEPTH, SearchedCTE
 from dsdb.sql.parse.dialect.sources import AS_OF, BEGINS_JOIN, SourceGrammar
-from dsdb.sql.text.keywords import FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, TOLERATED
+from dsdb.sql.parse.tokenizer import TokenKind
+from dsdb.sql.text.keywords import FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, TOLERATED, word_set
 
 _NO_BARE_LABEL = LABELS_AFTER_AS & (RESERVED | FUNCTION_NAMES)
 """Lenient: PostgreSQL also wants AS before `year`, `day` and some other words that are not reserved."""
 _SET_OPERATIONS: dict[str, type[exp.SetOperation]] = {"UNION": exp.Union, "INTERSECT": exp.Intersect, "EXCEPT": exp.Except}
+_BEGINS_CLAUSE = word_set("AS WHERE GROUP HAVING WINDOW")
+_BEGINS_ENDING = word_set("AS ORDER LIMIT FETCH OFFSET FOR LOCK")
+"""The first words of the optional clauses of a SELECT, and of those of any query.  AS begins AS OF SYSTEM TIME."""
 _ENDINGS = ("order", "limit", "offset", "locks")
 
 
@@ -140,15 +143,17 @@ class QueryGrammar(SourceGrammar):
         return select
 
     def _output(self) -> exp.Expr:
-        if self.peek() == "*":
+        if self.words[self.index] == "*":
             return self._star()
         value = self.scalar(is_output=True)
-        word = self.peek()
+        word = self.words[self.index]
+        if word == ",":
+            return value
         if word == "AS" and not self.is_at(*AS_OF):
             self.index += 1
             if self.is_stored and self.peek() in ("", ",", ")"):
                 return value
-            if self.is_stored and self.kind() is TokenType.NUMBER:
+            if self.is_stored and self.kind() is TokenKind.NUMBER:
                 return exp.Alias(this=value, alias=exp.to_identifier(self.expect_one(self.peek()), quoted=True))
         elif not self.is_name(_NO_BARE_LABEL) and not (word in TOLERATED and self.after(1) in (",", "FROM")):
             return value
@@ -162,6 +167,8 @@ class QueryGrammar(SourceGrammar):
         return exp.Into(this=self.table_name(), temporary=how.startswith("TEMP"), unlogged=how == "UNLOGGED")
 
     def _take_clauses(self, select: exp.Select) -> None:
+        if self.words[self.index] not in _BEGINS_CLAUSE:
+            return
         self._take_as_of()
         if self.take("WHERE"):
             select.set("where", exp.Where(this=self.scalar()))
@@ -206,6 +213,8 @@ class QueryGrammar(SourceGrammar):
     # ---- ORDER BY, LIMIT and locks ----
 
     def _take_endings(self, node: exp.Expr) -> None:
+        if self.words[self.index] not in _BEGINS_ENDING:
+            return
         self._take_as_of()
         if self.take("ORDER"):
             node.set("order", exp.Order(expressions=self._sort_keys()))
@@ -240,6 +249,8 @@ class QueryGrammar(SourceGrammar):
 
     def _take_locks(self, node: exp.Expr) -> bool:
         """Take the locking clauses, and return whether there are any."""
+        if self.words[self.index] not in ("AS", "LOCK", "FOR"):
+            return False
         self._take_as_of()
         begin = self.index
         if self.take("LOCK", "IN", "SHARE", "MODE"):  # Lenient

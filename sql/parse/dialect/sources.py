@@ -7,13 +7,13 @@ from collections.abc import Container
 from itertools import pairwise
 
 from sqlglot import exp
-from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.dialect.cursor import NO_NAME
+from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.expressions import ExpressionGrammar
 from dsdb.sql.parse.dialect.nodes import AliasedJoin
 from dsdb.sql.parse.dialect.operands import CONTINUES_QUERY, VALUE_WORDS
+from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.text.keywords import TOLERATED, word_set
 
 BEGINS_JOIN = word_set("JOIN INNER LEFT RIGHT FULL CROSS NATURAL OUTER")
@@ -97,16 +97,17 @@ class SourceGrammar(ExpressionGrammar):
     def _source(self) -> exp.Expr:
         """Take one operand of FROM with its alias."""
         is_lateral = self.take("LATERAL")
+        word = self.words[self.index]
         node: exp.Expr
-        if self.peek() == "(":
+        if word == "(":
             node = self._parenthesized_source()
             if is_lateral:
                 node = exp.Lateral(this=node)
             elif isinstance(node.this, exp.Values) and len(node.this.args) == 1:
                 node = node.this
-        elif self.take("ROWS", "FROM"):
+        elif word == "ROWS" and self.take("ROWS", "FROM"):
             node = exp.Table(rows_from=self.wrapped_list(self._function_with_columns), ordinality=self.take("WITH", "ORDINALITY"))
-        elif self.is_at("VALUES", "("):  # Lenient: without parentheses
+        elif word == "VALUES" and self.after(1) == "(":  # Lenient: without parentheses
             node = self.values()
         elif is_lateral or self._is_function():
             node = exp.Lateral(this=self._function()) if is_lateral else self._function_table()
@@ -154,7 +155,7 @@ class SourceGrammar(ExpressionGrammar):
         """Take a table, which may also be a parameter with rows, or a file's name in a string."""
         if self._is_parameter():
             return exp.Table(this=self._parameter())
-        if self.kind() is TokenType.STRING:
+        if self.kind() is TokenKind.STRING:
             return exp.Table(this=self._name_or_string())
         if self.take("ONLY"):
             table = self.wrapped(self.table_name) if self.peek() == "(" else self.table_name()
@@ -173,10 +174,10 @@ class SourceGrammar(ExpressionGrammar):
         return exp.TableSample(method=method, percent=percent, seed=self.wrapped(self.scalar) if self.take("REPEATABLE") else None)
 
     def _is_function(self) -> bool:
-        ahead = 1
-        while self.after(ahead) == ".":
-            ahead += 2
-        return self.is_at("COLLATION", "FOR", "(") or self.peek() in VALUE_WORDS or (self.after(ahead) == "(" and self.peek() != "ONLY")
+        word, end = self.words[self.index], self.index + 1
+        while self.words[end] == ".":
+            end += 2
+        return word in VALUE_WORDS or (self.words[end] == "(" and word != "ONLY") or self.is_at("COLLATION", "FOR", "(")
 
     def _function(self) -> exp.Expr:
         return self.primary() if self.peek() in VALUE_WORDS or self.after(1) == "FOR" else self.call()
@@ -221,7 +222,7 @@ class SourceGrammar(ExpressionGrammar):
     def _alias_name(self) -> exp.Identifier | None:
         if self.take("AS"):
             return self._name_or_string(() if self.is_stored else NO_NAME)
-        word, following = self.peek(), self.after(1)
+        word, following = self.words[self.index : self.index + 2]
         if word in _FOREIGN_JOINS and following in BEGINS_JOIN and not self._is_qualifier(word):
             # As an alias, the word would silently make this an inner join.
             raise FeatureNotSupportedError(
@@ -238,13 +239,13 @@ class SourceGrammar(ExpressionGrammar):
 
     def _name_or_string(self, excluded: Container[str] = ()) -> exp.Identifier:
         """Take a name.  Lenient: it may be in single quotes."""
-        if self.kind() is TokenType.STRING:
+        if self.kind() is TokenKind.STRING:
             return self.located(exp.Identifier(this=self.string(), quoted=True), self.index - 1)
         return self.identifier(excluded)
 
     def _column_name(self) -> exp.Expr:
         """Lenient: any word is a name in a list of columns."""
-        if self.is_stored and self.kind() in (TokenType.NUMBER, TokenType.STRING):
+        if self.is_stored and self.kind() in (TokenKind.NUMBER, TokenKind.STRING):
             # A row of VALUES without the comma before it was read as the names of the columns.
             self.index += 1
             return exp.to_identifier(self.tokens[self.index - 1].text, quoted=True)
@@ -277,7 +278,7 @@ class SourceGrammar(ExpressionGrammar):
         """Take the time after AS OF SYSTEM TIME, and return its text."""
         if self.take("FOLLOWER_READ_TIMESTAMP", "(", ")"):
             return "follower_read_timestamp()"
-        if self.kind() not in (TokenType.STRING, TokenType.NUMBER):
+        if self.kind() not in (TokenKind.STRING, TokenKind.NUMBER):
             raise self.error(_TAKES)
         self.index += 1
         return self.tokens[self.index - 1].text

@@ -1,15 +1,21 @@
-"""The grammar of the names of types, and of literals with a type before them."""
+"""The grammar of names, of types, and of literals with a type before them."""
+
+from collections.abc import Container, Sequence
+from typing import TypeVar
 
 from sqlglot import exp
-from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.dialect.cursor import Cursor
-from dsdb.sql.parse.trees import at_position
+from dsdb.sql.parse.cursor import NO_NAME, Cursor
+from dsdb.sql.parse.dialect.nodes import SPELLING, Spelling, collation_node
+from dsdb.sql.parse.tokenizer import TokenKind
+from dsdb.sql.parse.trees import at_offsets, at_position
 from dsdb.sql.text.keywords import RESERVED, word_set
 from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, FIELD_MASKS, IntervalFields
 from dsdb.sql.types.times.time_format import format_interval
 
+E = TypeVar("E", bound=exp.Expr)
+_WORD, _QUOTED = TokenKind.WORD, TokenKind.QUOTED_NAME
 _SPELLINGS = {
     "BOOL": "BOOLEAN", "INT2": "SMALLINT", "INT4": "INT", "INTEGER": "INT", "INT8": "BIGINT", "REAL": "FLOAT", "FLOAT4": "FLOAT",
     "FLOAT": "DOUBLE", "FLOAT8": "DOUBLE", "NUMERIC": "DECIMAL", "DEC": "DECIMAL", "CHARACTER": "CHAR", "BYTEA": "VARBINARY",
@@ -54,7 +60,49 @@ def _interval_type(fields: IntervalFields) -> exp.DataType:
 
 
 class TypeGrammar(Cursor):
-    """Adds types to the parser."""
+    """Adds the nodes of names and types to the cursor."""
+
+    # ---- Names ----
+
+    def identifier(self, excluded: Container[str] = NO_NAME) -> exp.Identifier:
+        """Take a name as a node.  Half of all nodes are names, so this does not call `word` and `located`."""
+        token = self.tokens[self.index] if self.words[self.index] else None
+        if token is None or not (token.kind is _QUOTED or (token.kind is _WORD and token.word not in excluded)):
+            raise self.error()
+        self.index += 1
+        is_quoted = token.kind is _QUOTED
+        return at_offsets(exp.Identifier(this=token.text if is_quoted else token.text.lower(), quoted=is_quoted), token.start, token.end)
+
+    def table_name(self) -> exp.Table:
+        """Take a name of up to three parts as a node."""
+        parts = [self.identifier()]
+        while len(parts) < 3 and self.take("."):
+            parts.append(self.identifier(()))
+        return exp.Table(**dict(zip(("this", "db", "catalog"), reversed(parts))))
+
+    def collation_name(self) -> exp.Identifier:
+        """Take the name after COLLATE."""
+        at = self.index
+        return self.located(collation_node(self.name()), at)
+
+    @staticmethod
+    def dotted(parts: Sequence[exp.Expr]) -> exp.Expr:
+        """Join one or more nodes with dots."""
+        node = parts[0]
+        for part in parts[1:]:
+            node = exp.Dot(this=node, expression=part)
+        return node
+
+    def located(self, node: E, at: int) -> E:
+        """Give a new node the offsets of the token at an index."""
+        token = self.tokens[at]
+        return at_offsets(node, token.start, token.end)
+
+    def comparing(self, node: E) -> E:
+        """Note that a node compares values by operators that may be a user's, as IN does."""
+        return node if self.is_stored else SPELLING.set(node, Spelling("="))
+
+    # ---- Types ----
 
     def type_name(self) -> exp.DataType:
         """Take a type.  The sizes of an array mean nothing, as in PostgreSQL."""
@@ -122,12 +170,12 @@ class TypeGrammar(Cursor):
         at = self.index
         if self.is_name():
             return exp.DataTypeParam(this=exp.Var(this=self.word().upper()))
-        text = self.string() if self.kind() is TokenType.STRING else self.take_one("-") + str(self._digits())
+        text = self.string() if self.kind() is TokenKind.STRING else self.take_one("-") + str(self._digits())
         self.take_one("CHAR", "BYTE")  # Lenient
         return exp.DataTypeParam(this=self.located(exp.Literal(this=text, is_string=False), at))
 
     def _digits(self) -> int:
-        if self.kind() is not TokenType.NUMBER:
+        if self.kind() is not TokenKind.NUMBER:
             raise self.error()
         return self.integer()
 
@@ -154,8 +202,8 @@ class TypeGrammar(Cursor):
         return exp.Cast(this=self._literal_of_type(), to=type_)
 
     def _literal_of_type(self) -> exp.Literal:
-        at, is_string = self.index, self.kind() is TokenType.STRING
-        if not is_string and not (self.is_stored and self.kind() is TokenType.NUMBER):
+        at, is_string = self.index, self.kind() is TokenKind.STRING
+        if not is_string and not (self.is_stored and self.kind() is TokenKind.NUMBER):
             raise self.error()
         self.index += 1
         return self.located(exp.Literal(this=self.tokens[at].text, is_string=is_string), at)

@@ -7,10 +7,10 @@ import msgspec
 
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidGrantError, SqlError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_OPTIONAL_NAME
+from dsdb.sql.parse.cursor import NO_OPTIONAL_NAME
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName, take_object_names
-from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_columns, take_oid, take_roles
+from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_oid, take_roles
 from dsdb.sql.parse.rights.roles import GrantRoleStatement, parse_membership
 
 
@@ -158,9 +158,9 @@ def _written_rights(parser: Parser) -> list[_Written]:
         if parser.take("ALTER", "SYSTEM"):
             return "ALTER SYSTEM", ()
         name = parser.take_one("SELECT", "REFERENCES", "CREATE") or parser.word(NO_OPTIONAL_NAME).upper()
-        return "TEMPORARY" if name == "TEMP" else name, take_columns(parser)
+        return "TEMPORARY" if name == "TEMP" else name, parser.columns()
 
-    return [("ALL", take_columns(parser))] if parser.take("ALL", "PRIVILEGES") or parser.take("ALL") else parser.listed(right)
+    return [("ALL", parser.columns())] if parser.take("ALL", "PRIVILEGES") or parser.take("ALL") else parser.listed(right)
 
 
 def _objects(parser: Parser, *, is_default: bool) -> tuple[GrantedKind, bool, tuple[ObjectName, ...]]:

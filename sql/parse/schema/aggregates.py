@@ -13,12 +13,12 @@ from typing import Any, TypeAlias, TypeVar
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.dialect.tokenizer import tokenize
 from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, take_aggregate_arguments, take_signature_type
 from dsdb.sql.parse.phrases import is_string, switch_of, take_signed, take_value
 from dsdb.sql.parse.schema.objects import Definition
+from dsdb.sql.parse.tokenizer import tokenize
 
 T = TypeVar("T")
 _Take: TypeAlias = Callable[[Parser], object]

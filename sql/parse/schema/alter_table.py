@@ -10,7 +10,7 @@ from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.errors.definitions import INHERITANCE_HINT
 from dsdb.sql.parse.admin.ranges import RangeStatement, take_range_action
-from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
+from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_collation, take_relation, take_signed
 from dsdb.sql.parse.schema.alter_actions import (

@@ -10,9 +10,8 @@ from sqlglot import exp
 
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
+from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import take_columns
 from dsdb.sql.parse.schema.indexes import (
     ColumnName,
     CreateIndexStatement,
@@ -186,7 +185,7 @@ def _foreign_key(parser: Parser, name: str | None, column: ColumnName | None) ->
 def _action(parser: Parser) -> tuple[ForeignKeyAction, tuple[str, ...]]:
     for action in ForeignKeyAction:
         if parser.take(*action.split()):
-            return action, take_columns(parser) if action.startswith("SET") else ()
+            return action, parser.columns() if action.startswith("SET") else ()
     raise parser.error()
 
 

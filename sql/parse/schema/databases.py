@@ -7,7 +7,7 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_NAME
+from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.phrases import NO_ROLE, repeated_option, switch_of, take_as_of, take_text, take_value

@@ -13,7 +13,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.phrases import take_before_name, take_cascade, take_collation

@@ -12,7 +12,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
+from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import switch_of, take_cascade, take_options, take_relation
 from dsdb.sql.parse.schema.storage import StorageParameter, take_parameters, take_tablespace, take_with

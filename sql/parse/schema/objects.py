@@ -13,7 +13,7 @@ from typing import TypeVar
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import NAMINGS, Naming, ObjectName, take_object_name, take_object_names
 from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_dotted

@@ -8,7 +8,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.errors import DuplicateObjectError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_NAME
+from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_signed
 from dsdb.sql.parse.schema.indexes import IndexKey, take_index_key

@@ -14,7 +14,7 @@ import msgspec
 from dsdb.sql.catalog.code.routines import ArgumentMode
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, take_arguments, take_signature_type
 from dsdb.sql.parse.phrases import repeated_option, take_number, take_text

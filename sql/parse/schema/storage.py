@@ -7,7 +7,7 @@ import enum
 from typing import NamedTuple
 
 from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
-from dsdb.sql.parse.dialect.cursor import NO_OPTIONAL_NAME, TableName
+from dsdb.sql.parse.cursor import NO_OPTIONAL_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_value
 

@@ -14,9 +14,9 @@ from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionError, SqlSyntaxError
 from dsdb.sql.errors.definitions import INHERITANCE_HINT
-from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
+from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import is_string, take_cascade, take_collation, take_columns, take_relation, take_text
+from dsdb.sql.parse.phrases import is_string, take_cascade, take_collation, take_relation, take_text
 from dsdb.sql.parse.schema.constraints import Constraint, is_constraint, take_constraint, take_constraint_name
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.schema.partitions import BoundClause, PartitionBy, take_bound, take_partition_by
@@ -114,7 +114,7 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
     name = (_new_name(parser),) if is_string(parser) else parser.name()
     parent = parser.name() if parser.take("PARTITION", "OF") else ()
     has_list = not parent and parser.peek() == "(" and parser.after(1) != "SELECT"
-    columns = take_columns(parser) if has_list and parser.after(2) in (",", ")") else ()
+    columns = parser.columns() if has_list and parser.after(2) in (",", ")") else ()
     elements = _elements(parser) if has_list and not columns else None
     if parent:
         elements = tuple(parser.wrapped_list(lambda: _partition_element(parser))) if parser.peek() == "(" else ()

@@ -8,7 +8,7 @@ ALTER TEXT SEARCH CONFIGURATION name  {ADD | ALTER} MAPPING FOR type, … WITH d
 """
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import CONFIGURATION, ObjectName
 from dsdb.sql.parse.phrases import is_string, repeated_option

@@ -11,7 +11,7 @@ from sqlglot import exp
 from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, TRUNCATE
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_value
 from dsdb.sql.parse.schema.constraints import DEFERRABLE, Timing, take_marks, timing_of

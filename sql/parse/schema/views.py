@@ -7,9 +7,8 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import take_columns
 from dsdb.sql.parse.schema.storage import Persistence, StorageParameter, take_access_method, take_tablespace, take_with, take_with_data
 
 
@@ -42,7 +41,7 @@ def parse_create_view(parser: Parser, persistence: Persistence, *, or_replace: b
     """Parse CREATE VIEW.  WITH CHECK OPTION becomes a parameter."""
     if persistence is Persistence.UNLOGGED:
         raise SqlSyntaxError("views cannot be unlogged because they do not have storage")
-    name, columns = parser.name(), take_columns(parser)
+    name, columns = parser.name(), parser.columns()
     if is_recursive and not columns:
         raise parser.error()
     parameters = take_with(parser)
@@ -68,7 +67,7 @@ def _recursive(name: str, columns: Sequence[str], query: exp.Expr) -> exp.Expr:
 
 def parse_create_materialized(parser: Parser) -> CreateViewStatement:
     """Parse CREATE MATERIALIZED VIEW."""
-    if_not_exists, name, columns = parser.take("IF", "NOT", "EXISTS"), parser.name(), take_columns(parser)
+    if_not_exists, name, columns = parser.take("IF", "NOT", "EXISTS"), parser.name(), parser.columns()
     take_access_method(parser, "USING")
     parameters = take_with(parser)
     take_tablespace(parser)

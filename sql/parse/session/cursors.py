@@ -10,7 +10,7 @@ from enum import Enum
 
 import msgspec
 
-from dsdb.sql.parse.dialect.cursor import NO_NAME
+from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_number, is_string, take_signed
 

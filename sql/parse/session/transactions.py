@@ -13,7 +13,7 @@ import msgspec
 
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_as_of, take_before_name, take_relation
 

@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import hinting_at, take_as_of
 

@@ -7,7 +7,7 @@ DROP CHANGEFEED [IF EXISTS] name
 
 import msgspec
 
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import hinting_at, repeated_option
 

@@ -14,8 +14,8 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.dialect.tokenizer import tokenize
-from dsdb.sql.parse.phrases import SWITCHES, is_string, repeated_option, take_columns, take_text
+from dsdb.sql.parse.phrases import SWITCHES, is_string, repeated_option, take_text
+from dsdb.sql.parse.tokenizer import tokenize
 from dsdb.sql.parse.transfer.loads import VERBOSITIES, ValueOptions
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.scanner import statement_spans
@@ -109,7 +109,7 @@ def _parse(parser: Parser) -> CopyCommand:
             parser.index += 1
         query = parser.text_from(begin)[1:-1]
     else:
-        table, columns = ".".join(map(quoted_name, parser.name())), take_columns(parser)
+        table, columns = ".".join(map(quoted_name, parser.name())), parser.columns()
     is_from = bool(table) and parser.take("FROM")
     if not is_from:
         parser.expect("TO")

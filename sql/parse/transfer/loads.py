@@ -18,9 +18,8 @@ from enum import Enum
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import take_columns
 
 _CLIENT_HINT = "Use dsdb sql, dsdb import, dsdb export or cursor.copy, which read and write files on the client."
 """Hint of the errors for statements that name files."""
@@ -84,7 +83,7 @@ def parse_copy(parser: Parser) -> CopyStatement:
     """Parse the words after COPY.  Raises SqlSyntaxError, FeatureNotSupportedError (for files, TO and other formats)."""
     if parser.peek() == "(":
         raise FeatureNotSupportedError("only clients run COPY (query) TO ...", hint=_CLIENT_HINT)
-    table, columns = parser.name(), take_columns(parser)
+    table, columns = parser.name(), parser.columns()
     if parser.take("TO"):
         raise FeatureNotSupportedError("only clients run COPY ... TO ...", hint=_CLIENT_HINT)
     parser.expect("FROM")

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME
+from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import NO_ROLE, repeated_option, take_cascade, take_value
 

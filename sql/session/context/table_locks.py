@@ -25,7 +25,7 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
     WrongObjectTypeError,
 )
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 import trio
 
-from dsdb.sql.parse.dialect.cursor import Cursor
+from dsdb.sql.parse.cursor import Cursor
 from tests.differential.grammar.keywords import PLACES, faults_of_names
 from tests.differential.grammar.mutations import SCRIPTS, faults_in
 from tests.differential.postgres import NoPostgresError, run_postgres

@@ -29,7 +29,7 @@ from dsdb.sql.errors import (
     UndefinedTableError,
     WrongObjectTypeError,
 )
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement

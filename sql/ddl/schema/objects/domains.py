@@ -38,7 +38,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
     concerning,
 )
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainStatement, SetRequired
 from dsdb.sql.session.context.services import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result

@@ -19,7 +19,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.user_types import CreateRangeType
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import cut_name, generated_name

@@ -57,7 +57,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
     concerning,
 )
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_table import AlterPartitions
 from dsdb.sql.parse.schema.partitions import BoundClause
 from dsdb.sql.session.context.services import BlockNeededError, Execution

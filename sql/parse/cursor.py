@@ -1,25 +1,19 @@
-"""The parser's cursor over the tokens of one statement: keywords, names by their class of keywords, lists and syntax errors."""
+"""The parser's cursor over the tokens of one statement: keywords, names by their class of keywords, lists and syntax errors.
+
+Not here: the nodes of trees (`dsdb.sql.parse.dialect`).  Clients parse COPY with a cursor, and must not load sqlglot for it.
+"""
 
 import difflib
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container
 from typing import TypeAlias, TypeVar
 
-import sqlglot
-from sqlglot import exp
-from sqlglot.dialects.postgres import Postgres
-from sqlglot.tokenizer_core import Token, TokenType
-
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.dialect.nodes import SPELLING, Spelling, collation_node
-from dsdb.sql.parse.dialect.tokenizer import keyword
-from dsdb.sql.parse.text_limits import check_depth
-from dsdb.sql.parse.trees import at_offsets
+from dsdb.sql.parse.tokenizer import Token, TokenKind, check_depth
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.characters import ascii_upper, is_digits
 from dsdb.sql.text.keywords import FUNCTION_NAMES, RESERVED, TOLERATED, word_set
 
 T = TypeVar("T")
-E = TypeVar("E", bound=exp.Expr)
 TableName: TypeAlias = tuple[str, ...]
 """The parts of a dotted name, unquoted ones in lower case: (table,), (schema, table) or (database, schema, table)."""
 
@@ -30,10 +24,9 @@ NO_NAME = NO_OPTIONAL_NAME - TOLERATED
 NO_FUNCTION = RESERVED - TOLERATED
 """Lenient: the same for functions, types, roles and options."""
 
-_DIALECT = Postgres()
 _LOOKAHEAD_MAX = 8
 _SHOWN_CHARS_MAX = 200
-_VAR, _QUOTED = TokenType.VAR, TokenType.IDENTIFIER
+_WORD, _QUOTED = TokenKind.WORD, TokenKind.QUOTED_NAME
 _AFTER_LIST = word_set(") ] FROM WHERE HAVING UNION INTERSECT EXCEPT FETCH FOR ON RETURNING")
 _OFTEN_MISSPELLED = word_set(
     "SELECT DISTINCT FROM WHERE GROUP ORDER BY HAVING LIMIT OFFSET JOIN LEFT RIGHT FULL INNER OUTER CROSS USING UNION INTERSECT EXCEPT "
@@ -44,22 +37,21 @@ _SIMILARITY_MIN = 0.75
 """Least ratio of equal letters for a hint: FORM and FROM have it."""
 
 
-class Cursor(sqlglot.Parser):
+class Cursor:
     """A place in the tokens of a statement.  Methods that take something raise SqlSyntaxError if it does not come next."""
 
     def __init__(self, tokens: list[Token], sql: str, *, is_stored: bool = False) -> None:
-        super().__init__(dialect=_DIALECT)
         self.sql = sql
         """The text that the offsets of the tokens refer to."""
         self.tokens = tokens
-        self.words = [*map(keyword, tokens), *[""] * _LOOKAHEAD_MAX]
-        """The `keyword` of each token, and then empty ones."""
+        self.words = [token.word for token in tokens] + [""] * _LOOKAHEAD_MAX
+        """The word of each token, and then empty ones."""
         self.index = 0
         """The place of the next token."""
         self.is_stored = is_stored
         """Read the text as released versions did, which stored some definitions as they were written: with a comma too many, without a
         keyword, or with clauses out of order."""
-        check_depth(tokens, self.words)
+        check_depth(tokens)
 
     # ---- Keywords and signs ----
 
@@ -76,10 +68,10 @@ class Cursor(sqlglot.Parser):
         """Return the next token in upper case and without quotes, or "" at the end: an option's value may be a word or a string."""
         return ascii_upper(self.tokens[self.index].text) if self.peek() else ""
 
-    def kind(self, ahead: int = 0) -> TokenType | None:
-        """Return the type of the next token, or of a later one; None at the end."""
+    def kind(self, ahead: int = 0) -> TokenKind | None:
+        """Return the kind of the next token, or of a later one; None at the end."""
         at = self.index + ahead
-        return self.tokens[at].token_type if at < len(self.tokens) else None
+        return self.tokens[at].kind if at < len(self.tokens) else None
 
     def is_at(self, *words: str) -> bool:
         """Tell whether these words come next."""
@@ -128,8 +120,9 @@ class Cursor(sqlglot.Parser):
 
     def is_name(self, excluded: Container[str] = NO_OPTIONAL_NAME, ahead: int = 0) -> bool:
         """Tell whether the next token, or a later one, is a quoted name or a word other than some keywords."""
-        kind = self.kind(ahead)
-        return kind is _QUOTED or (kind is _VAR and self.words[self.index + ahead] not in excluded)
+        at = self.index + ahead
+        kind = self.tokens[at].kind if at < len(self.tokens) else None
+        return kind is _QUOTED or (kind is _WORD and self.words[at] not in excluded)
 
     def word(self, excluded: Container[str] = ()) -> str:
         """Take a name other than some keywords, in lower case unless it is quoted."""
@@ -137,12 +130,7 @@ class Cursor(sqlglot.Parser):
             raise self.error()
         token = self.tokens[self.index]
         self.index += 1
-        return token.text if token.token_type is _QUOTED else token.text.lower()
-
-    def identifier(self, excluded: Container[str] = NO_NAME) -> exp.Identifier:
-        """Take a name as a node."""
-        at = self.index
-        return self.located(exp.Identifier(this=self.word(excluded), quoted=self.tokens[at].token_type is _QUOTED), at)
+        return token.text if token.kind is _QUOTED else token.text.lower()
 
     def name(self, excluded: Container[str] = NO_NAME) -> TableName:
         """Take a name of up to three parts.  Any word may follow a dot."""
@@ -151,25 +139,9 @@ class Cursor(sqlglot.Parser):
             parts.append(self.word())
         return tuple(parts)
 
-    def table_name(self) -> exp.Table:
-        """Take a name of up to three parts as a node."""
-        parts = [self.identifier()]
-        while len(parts) < 3 and self.take("."):
-            parts.append(self.identifier(()))
-        return exp.Table(**dict(zip(("this", "db", "catalog"), reversed(parts))))
-
-    def collation_name(self) -> exp.Identifier:
-        """Take the name after COLLATE."""
-        at = self.index
-        return self.located(collation_node(self.name()), at)
-
-    @staticmethod
-    def dotted(parts: Sequence[exp.Expr]) -> exp.Expr:
-        """Join one or more nodes with dots."""
-        node = parts[0]
-        for part in parts[1:]:
-            node = exp.Dot(this=node, expression=part)
-        return node
+    def columns(self) -> tuple[str, ...]:
+        """Take `[(column, …)]`."""
+        return tuple(self.wrapped_list(self.word)) if self.peek() == "(" else ()
 
     def integer(self) -> int:
         """Take a number without sign or fraction, which may be in quotes."""
@@ -180,7 +152,7 @@ class Cursor(sqlglot.Parser):
 
     def string(self) -> str:
         """Take a string literal."""
-        if self.kind() is not TokenType.STRING:
+        if self.kind() is not TokenKind.STRING:
             raise self.error()
         self.index += 1
         return self.tokens[self.index - 1].text
@@ -237,20 +209,11 @@ class Cursor(sqlglot.Parser):
         """Return the text from the token at an index to the last one taken."""
         return self.sql[self.tokens[begin].start : self.tokens[self.index - 1].end + 1]
 
-    def located(self, node: E, at: int) -> E:
-        """Give a new node the offsets of the token at an index."""
-        token = self.tokens[at]
-        return at_offsets(node, token.start, token.end)
-
-    def comparing(self, node: E) -> E:
-        """Note that a node compares values by operators that may be a user's, as IN does."""
-        return node if self.is_stored else SPELLING.set(node, Spelling("="))
-
     def error(self, detail: str | None = None) -> SqlSyntaxError:
         """Return the syntax error for the next token, with a hint if this one or the one before it resembles a keyword."""
         if self.index >= len(self.tokens):
             return SqlSyntaxError("syntax error at end of input", position=self.position())
-        text, quote = without_passwords(self.tokens[self.index].text)[:_SHOWN_CHARS_MAX], "'" * (self.kind() is TokenType.STRING)
+        text, quote = without_passwords(self.tokens[self.index].text)[:_SHOWN_CHARS_MAX], "'" * (self.kind() is TokenKind.STRING)
         message = f'syntax error at or near "{quote}{text}{quote}"'
         for word in (self.peek(), self.words[self.index - 1]):
             # A plural such as "orders" is a name.
