@@ -1,9 +1,10 @@
-"""Background jobs of the cluster: removing dropped tables and old versions, tracking imports, continuing schema changes, running
-changefeeds and subscriptions, making scheduled backups, releasing the locks of dead nodes, and renewing table statistics.
+"""Background jobs of the cluster.
 
-`abandoned_locks`, `cleanup`, `idle_watches`, `schema_changes` and `statistics_renewal` act only on the node that leads the system range,
-which also starts changefeeds, `subscriptions`, backups and `row_ttl` (`job_loop`).
-`garbage_collection` and `imports` act on every node.
+`runner` starts and adopts the jobs that have a row with an owner: `schema_changes`, `change_feeds`, `subscriptions`, `backup_schedules` and
+`row_ttl`.  `imports` tracks imports, backups and restores, which end with their sessions.
+
+The rest is periodic maintenance.  `abandoned_locks`, `cleanup`, `idle_watches` and `statistics_renewal` act on the node that leads the
+system range, and `garbage_collection` on every node.
 """
 
 from dsdb.jobs.abandoned_locks import AbandonedLocks

@@ -17,7 +17,7 @@ import trio
 from dsdb.env import Clock
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.takeovers import SILENT_S, LastBeats
+from dsdb.jobs.runner import SILENT_S, FailureDetector
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.session.context.services import Services
@@ -52,7 +52,7 @@ class AbandonedLocks:
         self._clock = clock
         self._is_leader = is_leader
         self._tasks = tasks
-        self._renewals = LastBeats[LeaseId]()
+        self._renewals = FailureDetector[LeaseId]()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look for silent leases until cancelled."""
@@ -64,9 +64,9 @@ class AbandonedLocks:
 
     async def _step(self) -> None:
         leases = await read_leases(self._services.begin())
-        silent = self._renewals.silent({row.lease_id: row.expiration for row in leases}, self._clock.now())
+        silences_s = self._renewals.silences_s({row.lease_id: row.expiration for row in leases}, self._clock.now())
         for row in leases:
-            if row.is_revoked or (row.lease_id in silent and await self._revoke(row)):
+            if row.is_revoked or (silences_s[row.lease_id] >= SILENT_S and await self._revoke(row)):
                 await self._remove(row.lease_id)
 
     async def _revoke(self, row: LockLease) -> bool:

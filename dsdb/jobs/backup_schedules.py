@@ -19,9 +19,10 @@ import trio
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.files.locations import inside
-from dsdb.jobs.job_loop import WHY_CHARS_MAX, Claim, JobLoop
+from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.errors import QueryCanceledError, SqlError, UndefinedObjectError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.transactions import Transaction
@@ -45,8 +46,10 @@ class EventSink(Protocol):
         """Record what was done, or failed."""
 
 
-class BackupSchedules(JobLoop[BackupSchedule]):
+class BackupSchedules(JobRunner[BackupSchedule]):
     """Runs on every node.  The one that leads the system range starts backups."""
+
+    kind = "schedule"
 
     def __init__(
         self,
@@ -57,7 +60,7 @@ class BackupSchedules(JobLoop[BackupSchedule]):
         tasks: BackgroundTasks,
         events: EventSink,
     ) -> None:
-        super().__init__("schedule", services, clock, is_leader, tasks)
+        super().__init__(services, clock, is_leader, tasks)
         self._executor = executor
         self._events = events
 

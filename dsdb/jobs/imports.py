@@ -9,16 +9,15 @@ Invariants:
   has left no rows, and never will.
 - An import that ends before its first heartbeat writes no row.  A node without imports writes none either.
 
-Heartbeats are timestamps of the oracle, so no clocks of different nodes are compared.
+An import ends with its session, so no node adopts it and it needs no claim.  Its heartbeats are timestamps of the oracle.
 """
-
-import logging
 
 import msgspec
 import trio
 
 from dsdb.env import Clock
 from dsdb.kv.ids import NodeId
+from dsdb.sql.catalog.jobs.claims import Heartbeat
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, put_job, schema_job, schema_jobs
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import ImportEnd, JobInfo, RefusedError
@@ -27,8 +26,6 @@ from dsdb.sql.rows.staged_import import StagedImport, delete_import, staged_impo
 from dsdb.storage.keys import decode_id, prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.txn import TransactionFactory
-
-log = logging.getLogger("dsdb.jobs")
 
 BEAT_S = 2.0
 """Time between two heartbeats of a node's imports.  A cancellation may take as long."""
@@ -113,7 +110,7 @@ class Imports:
         self._clock = clock
         self._live: dict[int, LiveImport] = {}
         self._wakeup = trio.Event()
-        self._ended = trio.Event()
+        self._heartbeat = Heartbeat("imports", self._write_rows, BEAT_S, PAUSE_S)
         self._writing = trio.Lock()
         self._last_id = 0
         self.now_ms = clock.wall_ms
@@ -129,7 +126,7 @@ class Imports:
     def note_end(self, job: LiveImport) -> None:
         """Write the result of an import that has a row; forget one that has none."""
         if job.has_row:
-            self._ended.set()
+            self._heartbeat.hurry()
         else:
             del self._live[job.job_id]
 
@@ -142,15 +139,7 @@ class Imports:
             if not self._live:
                 self._wakeup = trio.Event()
                 await self._wakeup.wait()
-            with trio.move_on_after(BEAT_S):
-                await self._ended.wait()
-            self._ended = trio.Event()
-            try:
-                await self._write_rows()
-            except (PortError, SqlError) as error:
-                log.info("the states of imports were not written: %s", error)
-                await trio.sleep(PAUSE_S)
-                self._ended.set()
+            await self._heartbeat.run()
 
     async def write_now(self) -> None:
         """Write the rows of this node's imports now, with retries.  Raises RangeUnavailableError."""
@@ -163,11 +152,12 @@ class Imports:
             await trio.sleep(PAUSE_S)
         raise RangeUnavailableError(f"the state of the import cannot be written: {failure}")
 
-    async def _write_rows(self) -> None:
+    async def _write_rows(self) -> bool:
+        """Write all rows in one transaction.  Return whether an import is left."""
         async with self._writing:
             jobs = list(self._live.values())
             if not jobs:
-                return
+                return False
             is_new = not all(job.has_row for job in jobs)
             for job in jobs:
                 job.has_row = True
@@ -191,6 +181,7 @@ class Imports:
                     del self._live[job.job_id]
                 elif job.job_id in cancelled and job.state == RUNNING:
                     job.scope.cancel()
+            return bool(self._live)
 
     # ---- Requests of statements ----
 

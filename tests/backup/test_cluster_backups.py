@@ -16,7 +16,7 @@ from dsdb.backup import history, service, writing
 from dsdb.backup.cluster import writing as cluster_writing
 from dsdb.backup.folder import BackupFolder
 from dsdb.driver.connection import Connection
-from dsdb.jobs import job_loop
+from dsdb.jobs.runner import JobRunner
 from dsdb.sql.errors import InvalidParameterError
 
 LONG_NAME = "a" * 63
@@ -322,7 +322,7 @@ def test_latest_is_the_newest_complete_backup_of_a_moment(empty: Connection, tmp
 
 @pytest.mark.long
 def test_a_schedule_backs_up_the_cluster(source: Connection, empty: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(job_loop, "INTERVAL_S", 0.05)
+    monkeypatch.setattr(JobRunner, "poll_s", 0.05)
     place, key = f"'{tmp_path}/all'", key_option(tmp_path)
     run_in(source, "shop", f"CREATE SCHEDULE nightly FOR BACKUP CLUSTER INTO {place} RECURRING '@yearly' FULL BACKUP '@yearly' {key}")
     for change in ("DROP DATABASE shop", "CREATE ROLE cy"):

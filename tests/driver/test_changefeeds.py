@@ -15,8 +15,8 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.jobs import job_loop
 from dsdb.jobs.change_feeds import feed_run
+from dsdb.jobs.runner import JobRunner
 from dsdb.sql.admin import feed_commands
 
 
@@ -68,7 +68,7 @@ def receiver() -> Iterator[Receiver]:
 
 @pytest.fixture
 def connection(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connection]:
-    monkeypatch.setattr(job_loop, "INTERVAL_S", 0.05)
+    monkeypatch.setattr(JobRunner, "poll_s", 0.05)
     monkeypatch.setattr(feed_run, "RETRY_MAX_S", 0.05)
     monkeypatch.setattr(feed_commands, "INTERVAL_MS_MIN", 20)
     with dsdb.connect(autocommit=True) as opened:

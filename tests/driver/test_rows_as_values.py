@@ -20,7 +20,7 @@ from psycopg.types.composite import CompositeInfo, register_composite
 import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.driver.connection import Connection
-from dsdb.jobs import job_loop
+from dsdb.jobs.runner import JobRunner
 from dsdb.node.embedded import open_embedded
 
 SCHEMA = """
@@ -118,7 +118,7 @@ def test_backups_and_dumps_keep_types_and_values(connection: Connection, tmp_pat
 
 @pytest.mark.long
 def test_changefeeds_send_objects_and_texts(connection: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(job_loop, "INTERVAL_S", 0.05)
+    monkeypatch.setattr(JobRunner, "poll_s", 0.05)
     for form in ("jsonl", "parquet"):
         connection.execute(f"CREATE CHANGEFEED {form} FOR TABLE t INTO '{tmp_path}/{form}' WITH (format '{form}')")
     until = time.monotonic() + 60

@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from dsdb.env import Address
+from dsdb.jobs.runner import SILENT_S
 from dsdb.jobs.subscriptions import jobs
-from dsdb.jobs.takeovers import SILENT_S
 from dsdb.postgres_client import publishers
 from dsdb.sql.catalog.jobs.subscriptions import Subscription, put_row, subscriptions
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until

@@ -23,7 +23,7 @@ from dsdb.driver.connection import Connection
 from dsdb.env.clock import SystemClock
 from dsdb.files import folders
 from dsdb.files.locations import Location
-from dsdb.jobs import job_loop
+from dsdb.jobs.runner import JobRunner
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedule, put_schedule
 
 
@@ -334,7 +334,7 @@ def lose_node(connection: Connection, name: str, *, is_due: bool) -> None:
 
 
 def test_schedules_make_backups_when_they_are_due(connection: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(job_loop, "INTERVAL_S", 0.05)
+    monkeypatch.setattr(JobRunner, "poll_s", 0.05)
     (tmp_path / "file").write_text("no directory")
     (tmp_path / "key").write_bytes(base64.b64encode(os.urandom(32)))
     (tmp_path / "key").chmod(0o600)
@@ -390,7 +390,7 @@ def test_schedules_make_backups_when_they_are_due(connection: Connection, tmp_pa
 
 def test_a_schedule_is_due_by_the_wall_clock_while_the_oracle_lags(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The clock jumps by a day, as it does for a node that was down for so long."""
-    monkeypatch.setattr(job_loop, "INTERVAL_S", 0.05)
+    monkeypatch.setattr(JobRunner, "poll_s", 0.05)
     with dsdb.connect(autocommit=True) as own:
         own.execute(f"CREATE SCHEDULE hourly FOR BACKUP INTO '{tmp_path}' RECURRING '@hourly'")
         [[_, _, due, *_]] = rows(own, "SHOW SCHEDULES")

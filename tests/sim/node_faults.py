@@ -79,7 +79,7 @@ GATEWAY_S = 2.0
 """How long the `gateway` fault waits for a commit over several ranges."""
 
 TAKEN_OVER_S = (7.0, 9.0)
-"""How long a host that runs a schema change is cut off: longer than `schema_changes.SILENT_S`."""
+"""How long a host that runs a schema change is cut off: longer than `SchemaChanges.silent_s`."""
 OLD_VERSION_S = (3 * NOTIFY_SECONDS, 5 * NOTIFY_SECONDS)
 """How long a host keeps its version of the catalogue: time for several steps of a schema change that would not wait for its lease."""
 

@@ -137,7 +137,7 @@ def changes_in_transactions_need_no_fence(patch: pytest.MonkeyPatch) -> None:
 
 def changes_of_dead_nodes_are_left(patch: pytest.MonkeyPatch) -> None:
     """No other node finishes or undoes the schema change of a node that died."""
-    patch.setattr(SchemaChanges, "_continue", _nothing)
+    patch.setattr(SchemaChanges, "_is_orphaned", lambda *_: False)
 
 
 QUIET = ("transfer",)

@@ -5,7 +5,6 @@ from typing import Any
 
 import trio
 
-from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.ddl.schema.table_changes import index_fill, table_work
 from dsdb.sql.ddl.schema.table_changes.work_parts import OnlineParts
 from tests.sim.index_entries import check_indexes
@@ -57,9 +56,8 @@ def test_a_late_part_of_a_load_leaves_no_entry_in_a_validated_index() -> None:
                     changing.start_soon(execute, node, "CREATE INDEX CONCURRENTLY i ON t (a)")
                     await has_read.wait()
                     await execute(node, "DELETE FROM t")
-                    table = (await load_catalog(parts.transactions.begin())).table(1, "t")
-                    assert table is not None
-                    await parts.schema_changes._continue(table.pending[0].job_id)
+                    [job] = await parts.schema_changes.rows(parts.transactions.begin())
+                    await parts.schema_changes._run_job(parts.schema_changes._new_claim(job))
                 await check_indexes(parts.transactions.begin(), "t")
                 self.nursery.cancel_scope.cancel()
             return self.model

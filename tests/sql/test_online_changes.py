@@ -12,6 +12,7 @@ import trio
 
 from dsdb.sql.catalog import leases
 from dsdb.sql.catalog.catalog_rows import load_catalog
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.leases import FENCE_MS
 from dsdb.sql.catalog.node_lease import VersionNotice
@@ -211,7 +212,7 @@ def test_a_change_whose_node_stops_goes_on_at_another_one() -> None:
         services = two.database.services
         await two.database.catalogs.renew()
         [job] = await schema_jobs(services.begin())
-        await OnlineChange(job, services, client=None, committed=lambda: None).run()
+        await OnlineChange(Claim(job, 2, services.begin), services, client=None, committed=lambda: None).run()
         assert "i" in [row[1] for row in await two.run("SHOW INDEXES FROM t")]
         assert await two.run("SHOW CONSISTENCY FROM INDEXES") == []
 

@@ -13,6 +13,7 @@ import trio
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
 from dsdb.sql.ddl.schema.table_changes import online_change, rewrite
 from dsdb.sql.ddl.schema.table_changes.online_change import OnlineChange, begin_change
@@ -37,7 +38,10 @@ async def job_of(client: Client) -> SchemaJob:
 
 async def take_over(client: Client) -> None:
     await client.database.catalogs.renew()
-    await OnlineChange(await job_of(client), client.database.services, client=None, committed=lambda: None).run()
+    services = client.database.services
+    await OnlineChange(
+        Claim(await job_of(client), services.catalogs.node_id, services.begin), services, client=None, committed=lambda: None
+    ).run()
 
 
 async def abandon(change: str, one: Client, two: Client) -> None:
@@ -99,6 +103,26 @@ def test_a_rewrite_that_two_nodes_run_takes_effect_once() -> None:
         with pytest.raises(SqlError, match="has ended"):
             await WholeChange(job, pending.whole, lambda: job, lambda _: None).run("defaultdb", one.database.services)
         assert await two.run("SELECT max(a) FROM t") == [(104,)]
+
+    run(scenario)
+
+
+def test_one_node_adopts_a_job_and_its_former_owner_stops() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await abandon(REWRITE, one, two)
+        job, begin = await job_of(one), one.database.services.begin
+        former, first, second = Claim(job, job.node_id, begin), Claim(job, 8, begin), Claim(job, 9, begin)
+        assert not await first.take(lambda _: None)
+        assert await first.take(lambda _: {})
+        assert not await second.take(lambda _: {})
+        await former.keep(0.001)
+        await former.release()
+        assert former.scope.cancel_called
+        assert await job_of(one) == first.row
+
+        late = Claim(first.row, 9, begin)
+        await first.store()
+        assert not await late.take(lambda _: {}), "the owner has written a heartbeat since"
 
     run(scenario)
 

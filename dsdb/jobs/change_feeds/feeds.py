@@ -1,23 +1,20 @@
 """Changefeeds as jobs: starts those that no node runs, and lists them for SHOW JOBS."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
-from dsdb.env import Clock
-from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.change_feeds.feed_run import FeedRun
-from dsdb.jobs.job_loop import Claim, JobLoop
+from dsdb.jobs.runner import JobRunner
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.services import Services
 
 
-class ChangeFeeds(JobLoop[ChangeFeed]):
-    """Runs on every node.  The one that leads the system range starts feeds."""
+class ChangeFeeds(JobRunner[ChangeFeed]):
+    """The runner of changefeeds."""
 
-    def __init__(self, *, services: Services, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks) -> None:
-        super().__init__("changefeed", services, clock, is_leader, tasks)
+    kind = "changefeed"
 
     async def rows(self, txn: Transaction) -> Sequence[ChangeFeed]:
         """Return all feeds."""

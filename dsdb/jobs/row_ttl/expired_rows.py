@@ -15,10 +15,9 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import trio
-from sqlglot import exp
 
 from dsdb.sql.bind.definitions.showing.display import display_for_dumps
-from dsdb.sql.bind.facts import SHOWS_HIDDEN
+from dsdb.sql.bind.hidden_columns import show_hidden_columns
 from dsdb.sql.bind.queries.from_clause import hidden_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
@@ -198,9 +197,8 @@ class _Walk:
 
     async def _execute(self, sql: str, bounds: Sequence[_Bound] = ()) -> Result:
         [statement] = parse_statements(sql)
-        if self._target.has_hidden_key and isinstance(statement.tree, exp.Expr):
-            for table in statement.tree.find_all(exp.Table):
-                SHOWS_HIDDEN.put(table)
+        if self._target.has_hidden_key:
+            show_hidden_columns(statement.tree)
         return await self._executor.run(self._session, statement, [Parameter(UNKNOWN, bound.value) for bound in bounds])
 
 

@@ -17,11 +17,12 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.job_loop import WHY_CHARS_MAX, Claim, JobLoop
 from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
+from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.sql.bind.definitions.showing.table_text import relation_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.ttl_jobs import TtlJob, put_ttl_job, ttl_jobs
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import Transaction
@@ -38,13 +39,15 @@ RUNS_MAX = 2
 """Tables from which a node deletes at a time."""
 
 
-class RowTtlJobs(JobLoop[TtlJob]):
+class RowTtlJobs(JobRunner[TtlJob]):
     """Runs on every node.  The one that leads the system range starts the jobs."""
+
+    kind = "TTL job"
 
     def __init__(
         self, services: Services, executor: StatementExecutor, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks
     ) -> None:
-        super().__init__("TTL job", services, clock, is_leader, tasks)
+        super().__init__(services, clock, is_leader, tasks)
         self._executor = executor
         self._turns = trio.CapacityLimiter(RUNS_MAX)
         self._compared_version, self._compared_at = 0, clock.now()

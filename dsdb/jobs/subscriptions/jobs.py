@@ -6,9 +6,10 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.job_loop import Claim, JobLoop
+from dsdb.jobs.runner import JobRunner
 from dsdb.jobs.subscriptions.subscription_run import REPORT_S, SubscriptionRun
 from dsdb.postgres_client.publishers import PostgresPublishers
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.subscriptions import Progress, Subscription, all_progress
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import JobInfo
@@ -20,8 +21,10 @@ GONE_S = 4 * REPORT_S
 """A node without a connection loses its subscriptions after this long without a report.  If it still runs, the epoch stops its commits."""
 
 
-class Subscriptions(JobLoop[Subscription]):
+class Subscriptions(JobRunner[Subscription]):
     """Runs on every node.  The one that leads the system range starts subscriptions, and so does one that has just altered any."""
+
+    kind = "subscription"
 
     def __init__(
         self,
@@ -32,7 +35,7 @@ class Subscriptions(JobLoop[Subscription]):
         tasks: BackgroundTasks,
         absent_nodes: Callable[[], Sequence[int]],
     ) -> None:
-        super().__init__("subscription", services, clock, is_leader, tasks)
+        super().__init__(services, clock, is_leader, tasks)
         self._executor, self._absent_nodes = executor, absent_nodes
         self._publishers = services.publishers = PostgresPublishers()
         self._altered = trio.Event()

@@ -18,7 +18,6 @@ from contextlib import suppress
 import trio
 from msgspec.structs import replace
 
-from dsdb.jobs.job_loop import Claim
 from dsdb.jobs.subscriptions.applier import Applier, is_passing
 from dsdb.jobs.subscriptions.first_copy import copy_tables
 from dsdb.jobs.subscriptions.lag import Lag
@@ -27,6 +26,7 @@ from dsdb.jobs.subscriptions.target import Target
 from dsdb.postgres_client.pgoutput import Relation
 from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublishers
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.migrations import course_of
 from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTable, Subscription, put_origin, read_progress
 from dsdb.sql.catalog.node_lease import retried

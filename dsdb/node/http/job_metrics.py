@@ -1,6 +1,6 @@
 """The metrics of backups, their schedules, changefeeds, subscriptions, replication slots and migrations.
 
-All but backups have values only at the node that leads the system range, which reads their rows anyway (`JobLoop`, `SlotWatch`).
+All but backups have values only at the node that leads the system range, which reads their rows anyway (`JobRunner`, `SlotWatch`).
 
 Invariants:
 - Nothing here reads the database or waits.
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from dsdb.backup.outcomes import BackupOutcomes
-from dsdb.jobs.job_loop import Listing
+from dsdb.jobs.runner import Listing
 from dsdb.jobs.slot_watch import WatchedSlot
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState

@@ -7,7 +7,7 @@ ended.
 
 Invariants:
 - The first version of a change is published together with its row, and the last one together with its result.
-- A node that finds another node's id in the row stops its work on the job.
+- Its owner holds a claim (`claims`), which is never released: the row of an ended job names the node that ended it.
 """
 
 import enum
@@ -65,6 +65,11 @@ class SchemaJob(msgspec.Struct, frozen=True, array_like=True):
     def key(self) -> bytes:
         """Key of the row."""
         return system_key("schema_job", self.job_id)
+
+    @property
+    def name(self) -> str:
+        """Name of the job, for the log."""
+        return str(self.job_id)
 
 
 encode_job = msgspec.msgpack.Encoder().encode

@@ -27,6 +27,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import JobStatement, PendingChange, TableDescriptor
+from dsdb.sql.catalog.jobs.claims import Claim, Fields
 from dsdb.sql.catalog.jobs.schema_jobs import STATEMENT_CHARS_MAX, JobState, SchemaJob, encode_job, put_job, schema_job
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.rights import Access
@@ -125,9 +126,10 @@ class _Position(msgspec.Struct, frozen=True):
 class OnlineChange:
     """Runs one job on this node."""
 
-    def __init__(self, job: SchemaJob, services: Services, *, client: Execution | None, committed: Callable[[], None]) -> None:
+    def __init__(self, claim: Claim[SchemaJob], services: Services, *, client: Execution | None, committed: Callable[[], None]) -> None:
         """client: the statement that began it, if that waits; committed: is called when the change can no longer be undone."""
-        self._job = job
+        self._claim, self._job = claim, claim.row
+        claim.on_heartbeat = self._on_heartbeat
         self._services = services
         self._catalogs = services.catalogs
         self._locks = None if client is None else JobLocks(client)
@@ -135,7 +137,7 @@ class OnlineChange:
         self._has_row = client is None
         """Whether the job's row stays after its end.  A statement that ends before its first heartbeat leaves none."""
         self._committed = committed
-        self._failure: SqlError | None = _cancelled_by_job() if job.is_cancelled else None
+        self._failure: SqlError | None = _cancelled_by_job() if claim.row.is_cancelled else None
         """Why the change is undone."""
         self._is_ending = False
         """Whether the version that is being published is the last one."""
@@ -182,7 +184,8 @@ class OnlineChange:
 
     async def _run(self) -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._beat)
+            if self._is_own:  # the job runner keeps the claim of an adopted job
+                nursery.start_soon(self._keep_claim)
             try:
                 await self._lead()
             except BaseException:
@@ -364,14 +367,21 @@ class OnlineChange:
 
     # ---- The job's row ----
 
-    async def _beat(self) -> None:
+    async def _keep_claim(self) -> None:
+        """Write the heartbeats of a statement's job.  If another node adopts it, only wait for the outcome."""
         with self._beating:
-            while not self._is_lost:
-                await trio.sleep(BEAT_S)
-                try:
-                    await self._write_beat()
-                except (PortError, SqlError):
-                    continue  # it is written with the next one
+            await self._claim.keep(BEAT_S)
+            self._is_lost = True
+            self._working.cancel()
+
+    def _on_heartbeat(self, stored: SchemaJob) -> Fields:
+        if stored.state.has_ended:
+            return None
+        self._has_row = True
+        if stored.is_cancelled and self._failure is None:
+            self._failure = _cancelled_by_job()
+            self._working.cancel()
+        return {"rows": self._job.rows}
 
     async def _look_for_cancel(self) -> None:
         """Notice a CANCEL JOB since the last heartbeat.  Otherwise a change that ends before the next one would ignore it."""
@@ -394,22 +404,6 @@ class OnlineChange:
                 if self._services.is_stopping:
                     raise
                 await trio.sleep(_POLL_S)  # usually a heartbeat has changed the row in between
-
-    async def _write_beat(self) -> None:
-        txn = self._services.begin()
-        stored = await schema_job(txn, self._job.job_id)
-        if stored is None or stored.state.has_ended:
-            return
-        if stored.node_id != self._job.node_id:
-            self._is_lost = True
-            self._working.cancel()
-            return
-        self._has_row = True
-        if stored.is_cancelled and self._failure is None:
-            self._failure = _cancelled_by_job()
-            self._working.cancel()
-        put_job(txn, msgspec.structs.replace(stored, beat=await txn.read_timestamp(), rows=self._job.rows))
-        await txn.commit()
 
     async def _learn_outcome(self, table: TableDescriptor | None) -> None:
         """Find out how the change has ended, if it was not here."""

@@ -22,6 +22,7 @@ from dsdb.sql.catalog.catalog import key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import NotAtOnceError
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.catalog.transition import Work, has_work, next_step
@@ -157,7 +158,8 @@ class TableChangePlan:
                     raise
                 break  # the job has begun, so it must be led to its end; it sees the cancellation itself
         if begun is not None:
-            await OnlineChange(begun, services, client=execution, committed=session.note_commit).run()
+            claim = Claim(begun, begun.node_id, services.begin)
+            await OnlineChange(claim, services, client=execution, committed=session.note_commit).run()
         return Result(self._tag, notices=notices)
 
 

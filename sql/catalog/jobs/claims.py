@@ -1,0 +1,170 @@
+"""A node's claim on a job, and the heartbeat that keeps it.
+
+    the job's row: node_id, beat ◀─ take ─ heartbeat ─ heartbeat ─ … ─ release          `beat` is a timestamp of the oracle
+
+Invariants:
+- A job's row names at most one owner.  Each write of a claim reads the row in the same serializable transaction, and only its owner writes.
+- `take` succeeds only if owner and heartbeat are still those that the caller saw.  So of two nodes that adopt a job, one fails.
+- A former owner stops at its next write or `check`.  Until then it may still work, so each kind of job makes its effects safe against
+  that: by the version of the catalogue, an epoch, a lock on the directory, or because they may be repeated.
+
+Not here: when a job is adopted (`dsdb.jobs.runner`).
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Generic, Protocol, TypeAlias, TypeVar
+
+import msgspec
+import trio
+
+from dsdb.sql.errors import SqlError
+from dsdb.sql.ports.transactions import PortError, Transaction, TransactionRetryError
+from dsdb.storage.timestamp import Timestamp
+
+log = logging.getLogger("dsdb.jobs")
+
+TRIES = 20
+"""Attempts to write a job's row while others write it."""
+
+Fields: TypeAlias = Mapping[str, object] | None
+"""New values for fields of a job's row; None: do not write the row."""
+
+
+class Heartbeat:
+    """Calls `write` at an interval, until it returns False.  retry_s: the pause after a failed write, if it is not the interval."""
+
+    def __init__(self, name: str, write: Callable[[], Awaitable[bool]], interval_s: float, retry_s: float | None = None) -> None:
+        self._name, self._write = name, write
+        self._interval_s, self._retry_s = interval_s, retry_s or interval_s
+        self._hurried = trio.Event()
+
+    def hurry(self) -> None:
+        """Write the next heartbeat without waiting for the end of the interval."""
+        self._hurried.set()
+
+    async def run(self) -> None:
+        """Write heartbeats, the first one after an interval."""
+        pause_s = self._interval_s
+        while True:
+            with trio.move_on_after(pause_s):
+                await self._hurried.wait()
+            self._hurried, pause_s = trio.Event(), self._interval_s
+            try:
+                if not await self._write():
+                    return
+            except (PortError, SqlError) as error:
+                log.info("%s: the heartbeat was not written: %s", self._name, error)
+                pause_s = self._retry_s
+
+
+class JobRow(Protocol):
+    """The fields that the frozen Struct of a job must have."""
+
+    @property
+    def key(self) -> bytes:
+        """Key of the row."""
+
+    @property
+    def name(self) -> str:
+        """Name of the job, for the log."""
+
+    @property
+    def node_id(self) -> int:
+        """The node that runs the job; 0 if none does."""
+
+    @property
+    def beat(self) -> Timestamp:
+        """Timestamp of the last heartbeat."""
+
+
+R = TypeVar("R", bound=JobRow)
+
+
+class Claim(Generic[R]):
+    """A node's claim on one job.  row: as it was last read or written.  Methods that read or write it raise PortError and SqlError."""
+
+    def __init__(self, row: R, node_id: int, begin: Callable[[], Transaction]) -> None:
+        self.row = row
+        self.scope = trio.CancelScope()
+        """Around the work.  It is cancelled when the job is no longer this node's."""
+        self.on_heartbeat: Callable[[R], Fields] = lambda _: {}
+        """Sees the stored row at each heartbeat, and returns the fields to write with it."""
+        self._node_id = node_id
+        self._begin = begin
+        self._deferred: dict[str, object] = {}
+        """Fields to write with the next change or heartbeat."""
+        self._writing = trio.Lock()
+
+    async def take(self, fields_of: Callable[[R], Fields]) -> bool:
+        """Become the owner, unless a node has written the row since it was read, or `fields_of` declines."""
+        seen = self.row
+
+        def taken(stored: R) -> Fields:
+            fields = fields_of(stored)
+            return None if fields is None else {**fields, "node_id": self._node_id}
+
+        return await self._write(lambda row: (row.node_id, row.beat) == (seen.node_id, seen.beat), taken) and self.row is not seen
+
+    async def keep(self, interval_s: float) -> None:
+        """Write heartbeats.  Cancel the work and return when the job is no longer this node's."""
+        await Heartbeat(f"job {self.row.name}", lambda: self._write(self._is_own, self.on_heartbeat), interval_s).run()
+        self.scope.cancel()
+
+    def defer(self, **fields: object) -> None:
+        """Change fields with the next write.  The change is lost if the node dies before that."""
+        self._deferred |= fields
+
+    async def store(self, **fields: object) -> None:
+        """Change fields, which counts as a heartbeat.  Cancels the work if the job is no longer this node's."""
+        await self.change(lambda _: fields)
+
+    async def change(self, fields_of: Callable[[R], Fields]) -> None:
+        """Do the same as `store`, with fields that depend on the stored row."""
+        if not await self._write(self._is_own, fields_of):
+            await self._cancel()
+
+    async def check(self, txn: Transaction) -> None:
+        """Cancel the work if the job is no longer this node's at the timestamp of a transaction."""
+        row = await self._read(txn)
+        if row is None or not self._is_own(row):
+            await self._cancel()
+
+    async def release(self) -> None:
+        """Take this node out of the row, so that another one need not wait for its silence."""
+        await self._write(self._is_own, lambda _: {"node_id": 0})
+
+    def _is_own(self, row: R) -> bool:
+        return row.node_id == self._node_id
+
+    async def _cancel(self) -> None:
+        self.scope.cancel()
+        await trio.lowlevel.checkpoint()
+
+    async def _read(self, txn: Transaction) -> R | None:
+        [stored] = await txn.get([self.row.key])
+        return None if stored is None else msgspec.msgpack.decode(stored, type=type(self.row))
+
+    async def _write(self, is_expected: Callable[[R], bool], fields_of: Callable[[R], Fields]) -> bool:
+        """Change the row.  Return False if it is gone, or is not the expected one."""
+        async with self._writing:
+            for left in reversed(range(TRIES)):
+                txn = self._begin()
+                stored: Any = await self._read(txn)
+                if stored is None or not is_expected(stored):
+                    return False
+                if (fields := fields_of(stored)) is None:
+                    return True
+                deferred = dict(self._deferred)
+                changed = msgspec.structs.replace(stored, **{**deferred, **fields}, beat=await txn.read_timestamp())
+                txn.put(self.row.key, msgspec.msgpack.encode(changed))
+                try:
+                    await txn.commit()
+                except TransactionRetryError:
+                    if not left:
+                        raise
+                    continue
+                self.row = changed
+                self._deferred = {name: value for name, value in self._deferred.items() if (name, value) not in deferred.items()}
+                return True
+        raise AssertionError("the last attempt returns or raises")
