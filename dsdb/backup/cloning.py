@@ -35,8 +35,8 @@ from dsdb.sql.catalog.locales import check_template
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
-from dsdb.sql.ddl.objects.ownership import check_changes
-from dsdb.sql.ddl.schema.objects.schemas import add_database
+from dsdb.sql.ddl.core.checks import check_changes
+from dsdb.sql.ddl.databases import add_database
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, InvalidParameterError, ObjectInUseError, SqlError
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.ports.transactions import PortError, Transaction

@@ -9,7 +9,7 @@ Not here: the fields of composite types, which `placing` compares in the columns
 
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.ddl.schema.objects.routines import check_replacement
+from dsdb.sql.ddl.routines.functions import check_replacement
 from dsdb.sql.errors import DatatypeMismatchError, SqlError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 

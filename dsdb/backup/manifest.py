@@ -28,8 +28,8 @@ from dsdb.backup.threads import UndefinedFileError
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.ddl.dump import CreateStatement
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError
-from dsdb.sql.pg_catalog.create_database import CreateStatement
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds

@@ -25,8 +25,8 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.ddl.dump import CreateStatement, of_tables
 from dsdb.sql.errors import DataCorruptedError, SqlError, UndefinedObjectError
-from dsdb.sql.pg_catalog.create_database import CreateStatement, of_tables
 from dsdb.sql.session.context.services import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.table_rows import rows_of

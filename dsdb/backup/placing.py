@@ -40,7 +40,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right, RoleDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.texts import with_new_labels
-from dsdb.sql.ddl.objects.type_owners import give_types
+from dsdb.sql.ddl.types.enums import give_types
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateTableError,

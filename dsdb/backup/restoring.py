@@ -36,7 +36,7 @@ from dsdb.backup.row_source import RowSource
 from dsdb.backup.threads import in_thread
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database
-from dsdb.sql.bind.definitions.showing.table_text import relation_name
+from dsdb.sql.bind.definitions.showing.constraint_text import relation_name
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -45,10 +45,10 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
-from dsdb.sql.ddl.objects.ownership import check_changes
-from dsdb.sql.ddl.schema.table_changes.index_correction import correct_index
-from dsdb.sql.ddl.schema.table_changes.index_fill import load_index
-from dsdb.sql.ddl.schema.table_changes.work_parts import BlockParts, OnlineParts
+from dsdb.sql.ddl.core.checks import check_changes
+from dsdb.sql.ddl.tables.online.chunks import BlockParts, OnlineParts
+from dsdb.sql.ddl.tables.online.index_correction import correct_index
+from dsdb.sql.ddl.tables.online.index_fill import load_index
 from dsdb.sql.errors import (
     DataCorruptedError,
     DuplicateDatabaseError,

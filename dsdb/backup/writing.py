@@ -44,6 +44,7 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Owned
 from dsdb.sql.catalog.search_path import Names, schema_name
+from dsdb.sql.ddl.dump import create_statements, of_tables
 from dsdb.sql.errors import (
     CannotConnectNowError,
     DataCorruptedError,
@@ -57,7 +58,6 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.transfer.backups import BackupStatement
-from dsdb.sql.pg_catalog.create_database import create_statements, of_tables
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn

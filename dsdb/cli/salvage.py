@@ -133,7 +133,7 @@ def _parts_of(span: "Span", tables: "Sequence[TableDescriptor]") -> list[tuple[s
 
 def _row_text(table: "TableDescriptor", key: bytes) -> str:
     """Return a row's primary key as in `(42)`; empty for a key that is no row's."""
-    from dsdb.sql.pg_catalog.key_text import key_values
+    from dsdb.sql.pg_catalog.system.key_text import key_values
     from dsdb.sql.table.table_rows import rows_of
     from dsdb.storage.errors import KeyFormatError
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dsdb.jobs.runner import JobRunner
 from dsdb.sql.catalog.jobs.claims import Claim, Fields
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, delete_old_jobs, schema_jobs
-from dsdb.sql.ddl.schema.table_changes.online_change import BEAT_S, OnlineChange
+from dsdb.sql.ddl.tables.online.online_change import BEAT_S, OnlineChange
 from dsdb.sql.ports.transactions import Transaction
 
 

@@ -13,7 +13,7 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.oracle import OracleClient
 from dsdb.rpc import Method, MethodKind, NotSent, Peers, RpcError
-from dsdb.sql.ddl.schema.writers import session_locks
+from dsdb.sql.ddl.core.lock_holders import session_locks
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.locks.keeper import Blocking
 from dsdb.sql.session.locks.lock_rows import SessionLock, Target

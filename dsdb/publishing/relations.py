@@ -29,9 +29,9 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.object_ids import object_oid, type_oid
 from dsdb.sql.catalog.published_tables import FULL_IDENTITY, identity_columns
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
-from dsdb.sql.pg_catalog.postgres.names import write_object
-from dsdb.sql.pg_catalog.postgres.object_identities import row_with
-from dsdb.sql.pg_catalog.postgres.shown import Shown
+from dsdb.sql.pg_catalog.catalog_view import CatalogView
+from dsdb.sql.pg_catalog.functions.identities import row_with
+from dsdb.sql.pg_catalog.reg_types import write_object
 from dsdb.sql.session.context.services import Execution, Services
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.setting_values import Settings
@@ -68,7 +68,9 @@ class ValueForms:
 
     def encoder(self, type_: SqlType) -> Callable[[Any], bytes]:
         """Return the function that encodes the values of a type."""
-        named = None if self.is_binary else object_conversion(type_, lambda kind, oid: write_object(Shown(self._execution), kind, oid))
+        named = (
+            None if self.is_binary else object_conversion(type_, lambda kind, oid: write_object(CatalogView(self._execution), kind, oid))
+        )
         sent = type_ if named is None else type_.shown
         encode = encoder(sent, self._settings.formats, is_binary=self.is_binary)
         if self._settings.encoding is not None:
@@ -77,7 +79,7 @@ class ValueForms:
 
     def type_message(self, oid: int) -> bytes:
         """Return the Type message for an oid.  That of a domain has the name of its base."""
-        shown = Shown(self._execution)
+        shown = CatalogView(self._execution)
         row = row_with(shown, "pg_type", oid)
         while row["typbasetype"]:
             row = row_with(shown, "pg_type", row["typbasetype"])

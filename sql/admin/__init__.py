@@ -1,1 +1,1 @@
-"""SHOW, ANALYZE, schedules, changefeeds and commands for the cluster.  Start with `show`."""
+"""SHOW, ANALYZE, and the statements about backups, changefeeds, subscriptions and the cluster.  Start with `show`."""

@@ -5,9 +5,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from dsdb.sql.admin.http_place import http_place
-from dsdb.sql.admin.kafka_place import check_kafka_client, kafka_place
-from dsdb.sql.admin.shared_directories import directory_warnings
+from dsdb.sql.admin.destinations import check_kafka_client, directory_warnings, http_place, kafka_place
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.catalog.cluster_settings import ClusterSetting, SettingKind

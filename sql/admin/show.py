@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database, find_table, find_table_or_view
+from dsdb.sql.bind.definitions.showing.constraint_text import constraints_of
 from dsdb.sql.bind.definitions.showing.display import display_for_dumps
-from dsdb.sql.bind.definitions.showing.table_text import constraints_of, create_index_text, create_table_text
 from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -13,16 +13,17 @@ from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.virtual.system_tables import RANGE_NOTE_COLUMNS, STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
-from dsdb.sql.ddl.objects.graph import find_named, place_of
-from dsdb.sql.ddl.objects.show_sequences import SEQUENCE_COLUMNS, sequence_rows
-from dsdb.sql.ddl.schema.table_changes.index_comparison import compare_indexes
+from dsdb.sql.ddl.core.objects import place_of
+from dsdb.sql.ddl.dump import STATEMENT_COLUMNS, statement_rows
+from dsdb.sql.ddl.graph import ObjectGraph
+from dsdb.sql.ddl.sequences import SEQUENCE_COLUMNS, sequence_rows
+from dsdb.sql.ddl.tables.online.index_comparison import compare_indexes
+from dsdb.sql.ddl.tables.text import create_index_text, create_table_text
 from dsdb.sql.parse.admin.show import ShowStatement
-from dsdb.sql.pg_catalog.cluster_rows import job_rows
-from dsdb.sql.pg_catalog.create_database import STATEMENT_COLUMNS, statement_rows
-from dsdb.sql.pg_catalog.hidden_values import HIDDEN, Viewer
-from dsdb.sql.pg_catalog.key_text import bound_text
-from dsdb.sql.pg_catalog.statistics_rows import statistics_of_table
-from dsdb.sql.pg_catalog.system_rows import node_rows, replicas_text
+from dsdb.sql.pg_catalog.redaction import HIDDEN, Viewer
+from dsdb.sql.pg_catalog.system.key_text import bound_text
+from dsdb.sql.pg_catalog.system.statistics import statistics_of_table
+from dsdb.sql.pg_catalog.system.tables import job_rows, node_rows, replicas_text
 from dsdb.sql.ports.cluster import NO_NOTE, ProblemInfo, RangeInfo
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.administration import check_superuser
@@ -117,7 +118,7 @@ def _create_table(statement: ShowStatement, execution: Execution) -> _Table:
 def _create_object(statement: ShowStatement, execution: Execution) -> _Table:
     assert statement.named is not None, statement
     place = place_of(execution.catalog, execution.session)
-    found = find_named(statement.named, place)
+    found = ObjectGraph(place).find_any_relation(statement.named)
     found.place = place._replace(names=without_path(place.names))
     return [("object_name", TEXT), ("create_statement", TEXT)], [(found.name, found.definition())]
 

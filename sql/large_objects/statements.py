@@ -8,8 +8,8 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import supported, with_new_owner
 from dsdb.sql.catalog.large_objects import OBJECTS, stored_table
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, RoleDescriptor
-from dsdb.sql.ddl.schema.roles.grants import GrantChange, role_id_of
-from dsdb.sql.ddl.schema.roles.owners import new_owner_id
+from dsdb.sql.ddl.core.checks import new_owner_id, role_id_of
+from dsdb.sql.ddl.roles.grants import GrantChange
 from dsdb.sql.errors import DependentObjectsError, UndefinedObjectError
 from dsdb.sql.large_objects.store import LargeObject, Store, every_object, open_store
 from dsdb.sql.parse.rights.grants import GrantOnLargeObjects, OwnedStatement

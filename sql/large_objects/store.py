@@ -19,7 +19,7 @@ from dsdb.sql.catalog.grants.chains import in_order_of_granting
 from dsdb.sql.catalog.large_objects import COMMENTS, OBJECTS, OID_MAX, OIDS, PAGES, ROUTINE, SCHEMA
 from dsdb.sql.catalog.object_ids import role_id_of_oid, role_oid
 from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
-from dsdb.sql.ddl.schema.change_locks import add_to_draft
+from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.errors import InsufficientPrivilegeError, ReadOnlyTransactionError, UndefinedObjectError, UniqueViolationError
 from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.execute.calls.own_settings import own_settings

@@ -17,13 +17,13 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import virtual_schema
-from dsdb.sql.pg_catalog.information_rows import information_rows
-from dsdb.sql.pg_catalog.kept_rows import IndexedRows, KeptTable, Steps
-from dsdb.sql.pg_catalog.postgres.names import read_object
-from dsdb.sql.pg_catalog.postgres.shown import Shown
+from dsdb.sql.pg_catalog.catalog_view import CatalogView
+from dsdb.sql.pg_catalog.information_schema.routines import ROUTINE_TABLES, routine_rows
+from dsdb.sql.pg_catalog.information_schema.tables import information_rows
 from dsdb.sql.pg_catalog.postgres.tables import catalog_rows, fetched_rows, is_fetched, with_live_columns
-from dsdb.sql.pg_catalog.routine_information import ROUTINE_TABLES, routine_rows
-from dsdb.sql.pg_catalog.system_rows import system_rows
+from dsdb.sql.pg_catalog.reg_types import read_object
+from dsdb.sql.pg_catalog.row_cache import CachedTable, IndexedRows, Steps
+from dsdb.sql.pg_catalog.system.tables import system_rows
 from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
@@ -38,7 +38,7 @@ class VirtualTable:
 
     def __init__(self, execution: Execution, table: TableDescriptor) -> None:
         self._execution, self._table, self._schema = execution, table, virtual_schema(table)
-        self._kept = kept_table(execution, table)
+        self._kept = _cached_table(execution, table)
         self._all: IndexedRows | None = None
         self._found: dict[Pair, Sequence[Row]] = {}
         """Cache of lookups."""
@@ -79,8 +79,8 @@ class VirtualTable:
         return with_live_columns(self._shown, self._table, rows, wanted) if self._schema == PG_CATALOG else rows
 
     @cached_property
-    def _shown(self) -> Shown:
-        return Shown(self._execution)
+    def _shown(self) -> CatalogView:
+        return CatalogView(self._execution)
 
 
 class VirtualTables:
@@ -105,21 +105,21 @@ class VirtualTables:
         return read_object(self._shown, kind, text)
 
     @cached_property
-    def _shown(self) -> Shown:
-        return Shown(self._execution)
+    def _shown(self) -> CatalogView:
+        return CatalogView(self._execution)
 
 
-def kept_table(execution: Execution, table: TableDescriptor) -> KeptTable | None:
+def _cached_table(execution: Execution, table: TableDescriptor) -> CachedTable | None:
     """Return a table whose rows need no other node; None for the others."""
     schema = virtual_schema(table)
     if schema == INFORMATION_SCHEMA:
-        return KeptTable(execution, table, partial(routine_rows if table.name in ROUTINE_TABLES else information_rows, name=table.name))
-    return KeptTable(execution, table, catalog_rows(table)) if schema == PG_CATALOG and not is_fetched(table) else None
+        return CachedTable(execution, table, partial(routine_rows if table.name in ROUTINE_TABLES else information_rows, name=table.name))
+    return CachedTable(execution, table, catalog_rows(table)) if schema == PG_CATALOG and not is_fetched(table) else None
 
 
-def rows_with(shown: Shown, table: TableDescriptor, column: str, value: Datum) -> list[dict[str, Datum]]:
+def rows_with(shown: CatalogView, table: TableDescriptor, column: str, value: Datum) -> list[dict[str, Datum]]:
     """Return the rows of a kept table that have a value in a column, by column name, for a function, which cannot wait."""
-    kept, names = kept_table(shown.execution, table), [each.name for each in table.columns]
+    kept, names = _cached_table(shown.execution, table), [each.name for each in table.columns]
     assert kept is not None, table.name
     steps = kept.find(names.index(column), value)
     while True:

@@ -8,13 +8,13 @@ from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.catalog.lock_modes import LockMode
-from dsdb.sql.ddl.schema.change_locks import exclude, lock_named
+from dsdb.sql.ddl.core.locks import exclude, lock_named
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.functions.arrays.search import forget_hashed_arrays
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.pg_catalog.postgres.reader import StatementReader
+from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, TransactionRetryError
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import are_heavy, mark_statement, run_in_thread

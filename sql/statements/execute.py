@@ -24,7 +24,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.calls import ExecuteStatement
-from dsdb.sql.pg_catalog.postgres.reader import StatementReader
+from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.services import Execution, Services

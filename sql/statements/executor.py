@@ -37,7 +37,6 @@ from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.nested import assignment_to
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.ddl.schema.table_changes.rewrite import BlockNeededError
 from dsdb.sql.errors import (
     CannotConnectNowError,
     DiskFullError,
@@ -69,7 +68,7 @@ from dsdb.sql.session.context.as_of import past_timestamp
 from dsdb.sql.session.context.catalog_moves import adopt
 from dsdb.sql.session.context.counts import count_error, count_transaction, report_committed
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
-from dsdb.sql.session.context.services import Execution, Plan, Services
+from dsdb.sql.session.context.services import BlockNeededError, Execution, Plan, Services
 from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.cursor import Cursor
 from dsdb.sql.session.state.result import Parameter, Result, as_batches

@@ -16,12 +16,10 @@ from weakref import WeakSet
 
 import msgspec
 
-from dsdb.sql.admin.analyze import AnalyzePlan
-from dsdb.sql.admin.checkpoint import CheckpointPlan
-from dsdb.sql.admin.cluster_commands import ClusterCommandPlan, ConfigurePlan
+from dsdb.sql.admin.backups import BackupPlan, SchedulePlan
+from dsdb.sql.admin.cluster import ClusterCommandPlan, ConfigurePlan, SplitPlan
 from dsdb.sql.admin.feed_commands import FeedPlan
-from dsdb.sql.admin.range_bounds import SplitPlan
-from dsdb.sql.admin.schedules import SchedulePlan
+from dsdb.sql.admin.maintenance import AnalyzePlan, CheckpointPlan
 from dsdb.sql.admin.show import ShowPlan
 from dsdb.sql.admin.subscription_commands import SubscriptionPlan
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -40,18 +38,8 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.rights import acting_role
-from dsdb.sql.ddl.schema.alter.actions import plan_alter
-from dsdb.sql.ddl.schema.alter.comments import plan_comment
-from dsdb.sql.ddl.schema.alter.indexes import DropIndexPlan, ReindexPlan, plan_create_index
-from dsdb.sql.ddl.schema.backups import BackupPlan
-from dsdb.sql.ddl.schema.objects.new_tables import plan_create_table
-from dsdb.sql.ddl.schema.objects.sequences import AlterSequencePlan, plan_create_sequence
-from dsdb.sql.ddl.schema.objects.statements import PLANNERS, plan_object
-from dsdb.sql.ddl.schema.objects.views import RefreshPlan, plan_create_view
-from dsdb.sql.ddl.schema.partitions.following import with_following
-from dsdb.sql.ddl.schema.partitions.membership import AlterPartitionsPlan, CreatePartitionPlan
-from dsdb.sql.ddl.schema.roles.policies import plan_policy
-from dsdb.sql.ddl.schema.roles.statements import plan_role
+from dsdb.sql.ddl.planning import DdlCommand, plan_ddl, with_partition_changes
+from dsdb.sql.ddl.roles.statements import plan_role
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     IndeterminateTypeError,
@@ -71,17 +59,11 @@ from dsdb.sql.parse.admin.checkpoint import CheckpointStatement
 from dsdb.sql.parse.admin.cluster import ClusterStatement
 from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
 from dsdb.sql.parse.admin.show import ShowStatement
-from dsdb.sql.parse.commands import Command, ObjectStatement, SessionCommand
+from dsdb.sql.parse.commands import Command, SessionCommand
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.rights.grants import OwnedStatement, RightsStatement
-from dsdb.sql.parse.rights.policies import PolicyStatement
 from dsdb.sql.parse.rights.roles import DropRoleStatement, RoleStatement
-from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
-from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.large_objects import LargeObjectStatement
-from dsdb.sql.parse.schema.objects import CommentStatement, Definition
-from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
-from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
 from dsdb.sql.parse.session.calls import DeallocateStatement, DoStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.notifications import ChannelStatement
@@ -261,7 +243,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
     converters = parameter_converters(types, binder)
     modes = table_modes(bound, recording.named_tables, names_of(catalog, session))
-    plan = with_following(plan, bound, [table for table, mode in modes if mode > LockMode.ROW_EXCLUSIVE], binder)
+    plan = with_partition_changes(plan, bound, [table for table, mode in modes if mode > LockMode.ROW_EXCLUSIVE], binder)
     # Schema changes are not cached, and look up most of their names only when they run.
     if is_shared:
         session.forget_statement()
@@ -313,14 +295,8 @@ def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: Ses
     match bound:
         case WholeQuery():
             return WritePlan(bound) if bound.effects.writes else QueryPlan(bound)
-        case CreateTable() if bound.partition is not None:
-            return CreatePartitionPlan(bound, binder)
-        case AlterPartitions():
-            return AlterPartitionsPlan(bound, binder)
-        case CreateTable() | CreateInvalidTable():
-            return plan_create_table(bound, binder)
-        case CreateIndex():
-            return plan_create_index(bound, binder)
+        case CreateTable() | CreateInvalidTable() | CreateIndex():
+            return plan_ddl(bound, binder)
         case Explain():
             return ExplainPlan(_plan_statement(bound.statement, binder, session), bound.options, bound.text)
         case Declare():
@@ -335,8 +311,8 @@ def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: Ses
 
 def _plan_command(command: Command, binder: StatementBinder, session: SessionState) -> Plan:
     match command:
-        case Definition():
-            return PLANNERS[type(command)](command, binder)
+        case _ if isinstance(command, DdlCommand):
+            return plan_ddl(command, binder)
         case ChannelStatement():
             return ChannelPlan(command)
         case DoStatement():
@@ -357,14 +333,6 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return LockPlan(command, binder)
         case CopyStatement():
             return (UpsertPlan if command.is_upsert else CopyPlan)(command, binder, session.inputs.stream)
-        case AlterStatement():
-            return plan_alter(command, binder)
-        case DropIndexStatement():
-            return DropIndexPlan(command, binder)
-        case ReindexStatement():
-            return ReindexPlan(command, binder)
-        case CommentStatement():
-            return plan_comment(command, binder)
         case AnalyzeStatement():
             return AnalyzePlan(command, binder)
         case CheckpointStatement():
@@ -375,20 +343,8 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return SplitPlan(command, binder)
         case ConfigureStatement():
             return ConfigurePlan(command, binder)
-        case CreateSequenceStatement():
-            return plan_create_sequence(command, binder)
-        case AlterSequenceStatement():
-            return AlterSequencePlan(command, binder)
-        case CreateViewStatement():
-            return plan_create_view(command, binder)
-        case RefreshStatement():
-            return RefreshPlan(command, binder)
-        case _ if isinstance(command, ObjectStatement):
-            return plan_object(command, binder)
         case _ if isinstance(command, RoleStatement | RightsStatement | LargeObjectStatement):
             return _plan_rights(command)
-        case _ if isinstance(command, PolicyStatement):
-            return plan_policy(command, binder)
         case _:
             return _plan_of_session(command, binder)
 

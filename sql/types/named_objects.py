@@ -1,6 +1,6 @@
 """Converts the values of regclass and the types like it between oids and names, also within arrays and rows.
 
-Not here: the names themselves, which only a session's catalogue knows (`dsdb.sql.pg_catalog.postgres.names`).
+Not here: the names themselves, which only a session's catalogue knows (`dsdb.sql.pg_catalog.reg_types`).
 """
 
 from collections.abc import Callable

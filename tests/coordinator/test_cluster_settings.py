@@ -14,7 +14,7 @@ from dsdb.jobs import table_statistics, version_holds
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SettingKind
-from dsdb.sql.ddl.schema.roles.passwords import PASSWORD_CHARS_MIN
+from dsdb.sql.ddl.roles.passwords import PASSWORD_CHARS_MIN
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage import formats
 from dsdb.storage.engine.memory import MemoryEngine

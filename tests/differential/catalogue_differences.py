@@ -1,9 +1,9 @@
 """Where dsdb's catalogue differs from PostgreSQL's on purpose, each with its reason.  Everything else must be equal."""
 
-from dsdb.sql.ddl.objects.written_functions import written_functions
+from dsdb.sql.ddl.routines.built_in import unregistered_functions
 from dsdb.sql.functions import FunctionKind
 
-_OF_ROWS = "|".join([each.name for each in written_functions() if each.kind is FunctionKind.SET or each.result == "record"])
+_OF_ROWS = "|".join([each.name for each in unregistered_functions() if each.kind is FunctionKind.SET or each.result == "record"])
 _STORAGE = "describes PostgreSQL's files, pages or transaction ids"
 _C_FUNCTIONS = "names functions or operators inside PostgreSQL's server"
 _NOT_COUNTED = "NULL: dsdb does not keep this count or time"

@@ -112,7 +112,7 @@ def unlisted_functions(ours: Connection, postgres: Connection) -> Iterator[str]:
     """Yield a fault for each of PostgreSQL's functions that dsdb has, but not in pg_proc."""
     for name in sorted({name for name, *_ in postgres.execute(_FUNCTIONS)} - _names(ours, "SELECT proname FROM pg_proc")):
         if has_function(name):
-            yield f"pg_proc lacks {name}: add it to written_functions.py"
+            yield f"pg_proc lacks {name}: add it to sql/ddl/routines/built_in.py"
 
 
 def renewed(listed: Sequence[Absent], lacked: Mapping[str, set[str]]) -> list[Absent]:

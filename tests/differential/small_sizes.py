@@ -19,7 +19,7 @@ from unittest import mock
 
 from dsdb.flow import fragment, local_scan, scanning
 from dsdb.node import parts
-from dsdb.sql.ddl.schema.table_changes import table_change
+from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.duckdb.engine import query_engine
 from dsdb.sql.execute.engine_queries import local_semi_joins
 from dsdb.sql.execute.operators import bulk_limits, scans

@@ -9,7 +9,7 @@ import trio
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.errors import IntegrityError
-from dsdb.sql.ddl.schema.table_changes import column_fill, index_fill
+from dsdb.sql.ddl.tables.online import column_fill, index_fill
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.txn.block_writer import BlockWriter
 

@@ -7,7 +7,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.ddl.schema.table_changes import index_fill
+from dsdb.sql.ddl.tables.online import index_fill
 from tests.driver.test_column_fill import count_block_rows, write_before
 
 pytestmark = pytest.mark.long

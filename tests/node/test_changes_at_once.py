@@ -10,8 +10,8 @@ from dsdb.node.cluster.joining import CATALOG_RENEW
 from dsdb.rpc.peer import Peers
 from dsdb.sql.catalog import leases, node_lease
 from dsdb.sql.catalog.node_lease import NodeLease
-from dsdb.sql.ddl.objects.graph import ObjectGraph
-from dsdb.sql.ddl.schema.table_changes import table_change
+from dsdb.sql.ddl.graph import ObjectGraph
+from dsdb.sql.ddl.tables import table_change
 from dsdb.storage.keys import META_PREFIX
 from dsdb.store.replica.replica import Replica
 from tests.node.hosts import Host, Hosts, simulate

@@ -7,7 +7,7 @@ import pytest
 
 from dsdb.jobs import abandoned_locks
 from dsdb.sql.catalog import compatibility
-from dsdb.sql.ddl.schema import change_locks as changes
+from dsdb.sql.ddl.core import locks as changes
 from dsdb.sql.session.locks.keeper import LockKeeper
 from dsdb.sql.session.locks.session_locks import SessionLocks
 from dsdb.sql.session.locks.watches import Watches

@@ -2,7 +2,7 @@
 
 Other states than PUBLIC are not compared: such an index may lack entries, and have some of earlier rows.
 
-Not here: the product's own comparison (`dsdb.sql.ddl.schema.table_changes.index_comparison`).
+Not here: the product's own comparison (`dsdb.sql.ddl.tables.online.index_comparison`).
 """
 
 from collections.abc import Callable, Mapping, Sequence

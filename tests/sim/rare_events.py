@@ -24,8 +24,8 @@ from dsdb.node import parts, served_methods
 from dsdb.sql.bind.writes import actions
 from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.ddl.schema.table_changes import index_fill, part_writes
-from dsdb.sql.ddl.schema.table_changes.online_change import OnlineChange
+from dsdb.sql.ddl.tables.online import chunks, index_fill
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.statements import executor
@@ -412,7 +412,7 @@ class Hooks:
 
         # Small tables are loaded too, and their rows are read in several parts.
         self.wrap(index_fill, "LOADED_ROWS_MIN", lambda _: LOADED_ROWS_MIN)
-        self.wrap(part_writes, "PART_ROWS_MIN", lambda _: PART_ROWS_MIN)
+        self.wrap(chunks, "PART_ROWS_MIN", lambda _: PART_ROWS_MIN)
         self.wrap(bulk_limits, "PART_BLOCK_ROWS_MIN", lambda _: PART_ROWS_MIN + 1)
         # Two of three changes go in steps, as those of large tables do.
         turns = itertools.cycle((False, False, True))

@@ -16,8 +16,8 @@ from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.leases import CatalogLeases
-from dsdb.sql.ddl.schema.table_changes import online_change
-from dsdb.sql.ddl.schema.table_changes.table_work import TableWork
+from dsdb.sql.ddl.tables.online import online_change
+from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.session.context import catalog_moves
 from dsdb.sql.table import table_rows, writer
 from dsdb.sql.table.writer import TableWriter

@@ -5,8 +5,8 @@ from typing import Any
 
 import trio
 
-from dsdb.sql.ddl.schema.table_changes import index_fill, table_work
-from dsdb.sql.ddl.schema.table_changes.work_parts import OnlineParts
+from dsdb.sql.ddl.tables.online import index_fill, table_work
+from dsdb.sql.ddl.tables.online.chunks import OnlineParts
 from tests.sim.index_entries import check_indexes
 from tests.sim.node_clients import Model, execute
 from tests.sim.node_sim import Simulation, simulate

@@ -7,8 +7,8 @@ import pytest
 import trio
 
 import dsdb
-from dsdb.sql.ddl.schema.table_changes import table_change
-from dsdb.sql.ddl.schema.table_changes.table_work import TableWork
+from dsdb.sql.ddl.tables import table_change
+from dsdb.sql.ddl.tables.online.table_work import TableWork
 
 OTHER_CHANGES = (
     "DROP INDEX old",

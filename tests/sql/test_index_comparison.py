@@ -9,9 +9,9 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID, TableDescriptor
-from dsdb.sql.ddl.schema.table_changes.index_comparison import PAGE_ROWS
-from dsdb.sql.ddl.schema.table_changes.index_correction import correct_index
-from dsdb.sql.ddl.schema.table_changes.work_parts import OnlineParts
+from dsdb.sql.ddl.tables.online.chunks import OnlineParts
+from dsdb.sql.ddl.tables.online.index_comparison import PAGE_ROWS
+from dsdb.sql.ddl.tables.online.index_correction import correct_index
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.index_table import index_table

@@ -16,8 +16,8 @@ from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.leases import FENCE_MS
 from dsdb.sql.catalog.node_lease import VersionNotice
-from dsdb.sql.ddl.schema.table_changes import index_fill, online_change
-from dsdb.sql.ddl.schema.table_changes.online_change import OnlineChange
+from dsdb.sql.ddl.tables.online import index_fill, online_change
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statements import executor

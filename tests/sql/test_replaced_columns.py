@@ -7,7 +7,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.ddl.schema.alter import column_types, conversion
+from dsdb.sql.ddl.tables import column_types
 
 
 @pytest.fixture
@@ -34,8 +34,8 @@ def test_policies_and_grants_follow_a_converted_column(connection: Connection) -
 @pytest.mark.parametrize("is_renamed", [False, True])
 def test_a_table_with_ids_of_replaced_columns_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_renamed: bool) -> None:
     # As 86c58855 did it.
-    monkeypatch.setattr(conversion, "_is_needed", lambda *_: False)
-    monkeypatch.setattr(column_types, "_check_policies", lambda *_: None)
+    monkeypatch.setattr(column_types, "_is_needed", lambda *_: False)
+    monkeypatch.setattr(column_types, "check_policies_fit", lambda *_: None)
     with dsdb.connect(tmp_path / "db", autocommit=True) as old:
         old.execute("CREATE TABLE d (id INT PRIMARY KEY, o INT); INSERT INTO d VALUES (1, 7), (2, NULL); CREATE ROLE clerk")
         old.execute("GRANT SELECT (id, o) ON d TO clerk; ALTER TABLE d ENABLE ROW LEVEL SECURITY")

@@ -15,10 +15,11 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
-from dsdb.sql.ddl.schema.table_changes import online_change, rewrite
-from dsdb.sql.ddl.schema.table_changes.online_change import OnlineChange, begin_change
-from dsdb.sql.ddl.schema.table_changes.table_work import TableWork
-from dsdb.sql.ddl.schema.table_changes.whole_change import WholeChange
+from dsdb.sql.ddl.tables import rewrite
+from dsdb.sql.ddl.tables.online import online_change
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change
+from dsdb.sql.ddl.tables.online.table_work import TableWork
+from dsdb.sql.ddl.tables.online.whole_change import WholeChange
 from dsdb.sql.errors import ForeignKeyViolationError, SqlError, UnknownOutcomeError
 from tests.sql.conformance import telling
 from tests.sql.test_ddl_transactions import Client

@@ -18,8 +18,8 @@ import trio
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.ddl.schema.table_changes import table_change
-from dsdb.sql.ddl.schema.table_changes.online_change import OnlineChange
+from dsdb.sql.ddl.tables import table_change
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.execute.writes import source_rows, steps
 from dsdb.sql.execute.writes.bulk_changes import TableChanges
 from tests.differential.small_sizes import small_bulk_limits

@@ -14,7 +14,7 @@ import msgspec
 from dsdb.backup.manifest import SavedDuties
 from dsdb.backup.placing import warning
 from dsdb.backup.restoring import Restore
-from dsdb.sql.admin.shared_directories import normal_directory
+from dsdb.sql.admin.destinations import normal_directory
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
 from dsdb.sql.errors import SqlError

@@ -19,7 +19,7 @@ from dsdb.cli.shell.statement_help import OUTLINES, outline
 from dsdb.cli.shell.statement_text import QuitShell, describe_error
 from dsdb.errors import DataError, Error
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
-from dsdb.sql.ddl.schema.roles.passwords import make_verifier
+from dsdb.sql.ddl.roles.passwords import make_verifier
 from dsdb.sql.errors import SqlError
 from dsdb.sql.text.names import quoted_name
 

@@ -18,7 +18,7 @@ from dsdb.jobs.change_feeds.pieces import Cutter
 from dsdb.jobs.change_feeds.rounds import RefusedError, Rows, SinkError, Step, first_step, next_step
 from dsdb.jobs.change_feeds.sinks import Sink, sink_of
 from dsdb.jobs.runner import WHY_CHARS_MAX
-from dsdb.sql.admin.shared_directories import feeds_beside
+from dsdb.sql.admin.destinations import feeds_beside
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedProgress, FeedState
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.errors import InvalidParameterError, SqlError, UndefinedTableError

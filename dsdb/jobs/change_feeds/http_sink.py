@@ -19,7 +19,7 @@ import msgspec
 
 from dsdb.jobs.change_feeds.json_rows import JsonRows, json_rows, too_large
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round, SinkError
-from dsdb.sql.admin.http_place import http_place
+from dsdb.sql.admin.destinations import http_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.session.context.table_changes import ChangedRows
 from dsdb.storage.timestamp import MAX_TIMESTAMP

@@ -9,7 +9,7 @@ import time
 from typing import Any
 
 from dsdb.jobs.change_feeds.rounds import RefusedError, SinkError
-from dsdb.sql.admin.kafka_place import KafkaPlace, check_kafka_client
+from dsdb.sql.admin.destinations import KafkaPlace, check_kafka_client
 from dsdb.sql.errors import SqlError
 
 SILENT_S = 10.0

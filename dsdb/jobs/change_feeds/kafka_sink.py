@@ -18,7 +18,7 @@ import msgspec
 from dsdb.jobs.change_feeds.json_rows import json_rows, too_large
 from dsdb.jobs.change_feeds.kafka_client import InvalidMessageError, KafkaClient, LargeMessageError
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round
-from dsdb.sql.admin.kafka_place import kafka_place
+from dsdb.sql.admin.destinations import kafka_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.session.context.table_changes import ChangedRows, ChangeKind
 

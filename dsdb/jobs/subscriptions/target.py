@@ -19,7 +19,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.subscriptions import Origin, SubscribedTable, Subscription, put_origin, put_row, read_origin
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.ddl.schema.table_changes.table_change import has_rows
+from dsdb.sql.ddl.tables.table_change import has_rows
 from dsdb.sql.errors import ObjectNotInStateError, SqlError
 from dsdb.sql.execute.plans.replicated_changes import ChangeWriter, RowChange
 from dsdb.sql.parse.parser import ParsedStatement

@@ -3,7 +3,7 @@
 `roles.ownership` of execution checks what a statement has changed.  That alone would let others run statements that happen to change
 nothing, and learn about a table from their errors.
 
-Not here: the statements that all kinds of objects have (`dsdb.sql.ddl.objects.graph`).
+Not here: the statements that all kinds of objects have (`dsdb.sql.ddl.graph`).
 
 Invariants:
 - A schema change names only objects in schemas on which the user has USAGE, even if the user owns them.

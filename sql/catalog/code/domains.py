@@ -1,6 +1,6 @@
 """The descriptor of a domain: a base type with constraints and a default.
 
-Not here: checking values (`dsdb.sql.bind.scalars.domains`), and the statements (`dsdb.sql.ddl.schema.objects.domains`).
+Not here: checking values (`dsdb.sql.bind.scalars.domains`), and the statements (`dsdb.sql.ddl.types.domains`).
 """
 
 from collections.abc import Callable

@@ -8,7 +8,7 @@ Invariants:
 - An extension that a stored object uses counts as installed, in pg_catalog if it has no descriptor.  So a dump loads into PostgreSQL.
 - A user's type or function hides that of an extension with the same name.
 
-Not here: which objects use an extension (`dsdb.sql.ddl.objects.extensions`).
+Not here: which objects use an extension (`dsdb.sql.ddl.extensions`).
 """
 
 from typing import ClassVar, NamedTuple

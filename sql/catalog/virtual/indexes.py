@@ -7,7 +7,7 @@ Invariants:
 - Estimates are those of a database with some hundred tables, whatever it has.  So a plan stays valid while the catalogue grows.
 - A table that is not listed here works too.
 
-Not here: how rows are kept (`dsdb.sql.pg_catalog.kept_rows`).
+Not here: how rows are kept (`dsdb.sql.pg_catalog.row_cache`).
 """
 
 from collections.abc import Mapping

@@ -1,6 +1,6 @@
 """The functions that return one value of a pg_stat view, such as pg_stat_get_live_tuples(oid).
 
-Not here: how they read their views (`dsdb.sql.pg_catalog.postgres.reader`).
+Not here: how they read their views (`dsdb.sql.pg_catalog.functions.reader`).
 """
 
 from collections.abc import Iterator

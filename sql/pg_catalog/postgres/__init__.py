@@ -1,1 +1,1 @@
-"""Shows the catalogue as PostgreSQL's clients know it: the tables of schema `pg_catalog` and the functions that belong to them."""
+"""The rows of schema `pg_catalog`.  Start with `tables`."""

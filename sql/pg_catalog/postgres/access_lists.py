@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 
 from dsdb.sql.catalog.grants.chains import in_order_of_granting
 from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
-from dsdb.sql.ddl.objects.catalog_object import CatalogObject
+from dsdb.sql.ddl.core.objects import CatalogObject
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError
-from dsdb.sql.pg_catalog.postgres.names import read_object, write_object
-from dsdb.sql.pg_catalog.postgres.shown import Shown
+from dsdb.sql.pg_catalog.catalog_view import CatalogView
+from dsdb.sql.pg_catalog.reg_types import read_object, write_object
 
 _NAMES = "INSERT SELECT UPDATE DELETE TRUNCATE REFERENCES TRIGGER EXECUTE USAGE CREATE TEMPORARY CONNECT SET ALTER_SYSTEM"
 _RIGHTS = {letter: name.replace("_", " ") for letter, name in zip("arwdDxtXUCTcsA", _NAMES.split())}
@@ -19,7 +19,7 @@ _DEFAULTS = {kind: tuple(rights.split("/")) for kind, rights in (item.split(":")
 """By kind of object: the rights of everybody, and those of the owner."""
 
 
-def default_list(shown: Shown, kind: str, owner: int) -> tuple[str, ...]:
+def default_list(shown: CatalogView, kind: str, owner: int) -> tuple[str, ...]:
     """Return the list of an object without one.  kind: as acldefault() takes it, such as r for a table."""
     if kind not in _DEFAULTS:
         raise InvalidTextError(f'unrecognized object type abbreviation: "{kind}"')
@@ -28,7 +28,7 @@ def default_list(shown: Shown, kind: str, owner: int) -> tuple[str, ...]:
     return tuple([f"{grantee}={rights}/{name}" for grantee, rights in (("", everybody), (name, own)) if rights])
 
 
-def list_item(shown: Shown, grantee: int, grantor: int, right: str, is_grantable: bool) -> str:
+def list_item(shown: CatalogView, grantee: int, grantor: int, right: str, is_grantable: bool) -> str:
     """Answer makeaclitem().  grantee: 0 for PUBLIC.  Raises InvalidParameterError."""
     letter = next((each for each, name in _RIGHTS.items() if name == {"TEMP": "TEMPORARY"}.get(right.upper(), right.upper())), None)
     if letter is None:
@@ -37,12 +37,12 @@ def list_item(shown: Shown, grantee: int, grantor: int, right: str, is_grantable
     return f"{to}={letter}{'*' * is_grantable}/{by or 0}"
 
 
-def listed_rights(shown: Shown, items: Sequence[str | None]) -> tuple[str, ...]:
+def listed_rights(shown: CatalogView, items: Sequence[str | None]) -> tuple[str, ...]:
     """Return each single right as `grantor,grantee,right,whether it can be passed on`, with oids."""
     return tuple([right for item in items if item is not None for right in _rights(shown, item)])
 
 
-def _rights(shown: Shown, item: str) -> Iterator[str]:
+def _rights(shown: CatalogView, item: str) -> Iterator[str]:
     grantee, _, rest = item.rpartition("=")
     letters, _, grantor = rest.partition("/")
     if not grantor or any(letter not in _RIGHTS and letter != "*" for letter in letters):
@@ -58,7 +58,7 @@ _LETTERS = {right: letter for letter, name in _RIGHTS.items() if (right := Right
 
 
 def shown_list(
-    shown: Shown, kind: str, owner_id: int, grants: Sequence[Grant], column_id: int = 0, *, is_always: bool = False
+    shown: CatalogView, kind: str, owner_id: int, grants: Sequence[Grant], column_id: int = 0, *, is_always: bool = False
 ) -> tuple[str, ...] | None:
     """Return the list of an object, or of one of its columns; None if it is the default one.
 
@@ -78,7 +78,7 @@ def shown_list(
     return tuple(items) if column_id else (f"{owner}={letters}/{owner}", *items)
 
 
-def object_list(shown: Shown, kind: str, held: CatalogObject) -> tuple[str, ...] | None:
+def object_list(shown: CatalogView, kind: str, held: CatalogObject) -> tuple[str, ...] | None:
     """Do the same as `shown_list` for an object on which PUBLIC has rights by default.  As in PostgreSQL, these come first."""
     if held.grants == held.FIRST_GRANTS:
         return None
@@ -86,7 +86,7 @@ def object_list(shown: Shown, kind: str, held: CatalogObject) -> tuple[str, ...]
     return tuple(sorted(shown_list(shown, kind, owner_id, held.grants, is_always=True) or (), key=lambda item: not item.startswith("=")))
 
 
-def _grantor(shown: Shown, grant: Grant, owner_id: int) -> str:
+def _grantor(shown: CatalogView, grant: Grant, owner_id: int) -> str:
     return shown.role_text(owner_id if grant.grantor_id == OWNER_ID else grant.grantor_id)
 
 

@@ -14,9 +14,8 @@ import msgspec
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
-from dsdb.sql.pg_catalog.hidden_values import HIDDEN, Viewer
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields
-from dsdb.sql.pg_catalog.postgres.shown import USER_OID, Shown, Wanted
+from dsdb.sql.pg_catalog.catalog_view import USER_OID, CatalogView, Fields, Wanted
+from dsdb.sql.pg_catalog.redaction import HIDDEN, Viewer
 from dsdb.sql.ports.cluster import Encryption, SessionInfo, StatementInfo, process_id
 from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.session.locks.lock_rows import OBJECTS, Lock, Target, TargetKind, read_queues
@@ -66,7 +65,7 @@ class Transactions(NamedTuple):
         return {pid: wait.blockers for pid, wait in self.waits.items()}
 
 
-async def open_transactions(shown: Shown) -> Transactions:
+async def open_transactions(shown: CatalogView) -> Transactions:
     """Ask all nodes for their transactions, row locks and waits."""
     cluster = shown.execution.services.cluster
     infos, missing = await cluster.locks()
@@ -101,21 +100,21 @@ def _row_waits(lock: RowLock) -> Iterator[tuple[int, Wait]]:
             yield pid, Wait("tuple", tuple(dict.fromkeys([other for other in conflicting if other != pid])))
 
 
-def warn(shown: Shown, sentences: Iterable[str]) -> None:
+def warn(shown: CatalogView, sentences: Iterable[str]) -> None:
     """Tell the client once of each node whose rows are missing."""
     for notice in (Notice(sentence, "01000", "WARNING") for sentence in sentences):
         if notice not in shown.execution.notices:
             shown.execution.notices.append(notice)
 
 
-async def all_sessions(shown: Shown) -> list[SessionInfo]:
+async def all_sessions(shown: CatalogView) -> list[SessionInfo]:
     """Ask all nodes for their sessions."""
     found, missing = await shown.execution.services.cluster.sessions()
     warn(shown, missing)
     return found
 
 
-async def activity_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def activity_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_activity."""
     found, transactions = await all_sessions(shown), await open_transactions(shown)
     ids = {database.name: object_oid(database.database_id) for database in (IMPLICIT_DATABASE, *shown.catalog.databases())}
@@ -152,7 +151,7 @@ def _activity_of(info: SessionInfo, transactions: Transactions) -> Fields:
     }
 
 
-async def encryption_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def encryption_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_ssl."""
     viewer, rows = Viewer(shown.execution), list[Fields]()
     for info in await all_sessions(shown):
@@ -166,12 +165,12 @@ async def encryption_rows(shown: Shown, _: Wanted) -> list[Fields]:
     return rows
 
 
-async def kerberos_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def kerberos_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_gssapi: no session uses it."""
     return [{"pid": info.pid, "gss_authenticated": False, "encrypted": False} for info in await all_sessions(shown)]
 
 
-async def statement_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def statement_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_statements: the runs of each form of statement, summed over all nodes."""
     infos, missing = await shown.execution.services.cluster.statements()
     warn(shown, missing)
@@ -200,7 +199,7 @@ async def statement_rows(shown: Shown, _: Wanted) -> list[Fields]:
     return rows
 
 
-async def lock_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def lock_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_locks: a row for each lock, and for each transaction that waits for one or for the end of a large transaction."""
     transactions = await open_transactions(shown)
     ended: Fields = {"locktype": "transactionid", "mode": "ShareLock", "granted": False, "fastpath": False}
@@ -215,7 +214,7 @@ async def lock_rows(shown: Shown, _: Wanted) -> list[Fields]:
     return rows + await _claim_rows(shown)
 
 
-async def _claim_rows(shown: Shown) -> list[Fields]:
+async def _claim_rows(shown: CatalogView) -> list[Fields]:
     """Return the rows of pg_locks for stored claims, and for schema changes that wait outside a queue, with the locks on their tables."""
     services = shown.execution.services
     queues = await read_queues(services.begin())

@@ -7,13 +7,11 @@ from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oids, schema_oid
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
-from dsdb.sql.pg_catalog.postgres.composite_rows import composites, find_composite
-from dsdb.sql.pg_catalog.postgres.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
-from dsdb.sql.pg_catalog.postgres.shown import Shown, relation_oid
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Rows, composites, find_composite, relation_oid
+from dsdb.sql.pg_catalog.postgres.relation_rows import PG_CLASS, PG_CONSTRAINT
 
-_Comments: TypeAlias = Mapping[str, Callable[[Shown], Iterable[tuple[int, str | None]]]]
+_Comments: TypeAlias = Mapping[str, Callable[[CatalogView], Iterable[tuple[int, str | None]]]]
 """Oids and comments of objects, by the table that lists them."""
-
 _PUBLIC_COMMENT = "standard public schema"
 _BUILT_IN = ("pg_extension", "pg_namespace")
 _OF_SHARED_OBJECTS: _Comments = {
@@ -22,14 +20,14 @@ _OF_SHARED_OBJECTS: _Comments = {
 }
 
 
-def _built_in(shown: Shown) -> dict[str, dict[int, str]]:
+def _built_in(shown: CatalogView) -> dict[str, dict[int, str]]:
     """Return the comments that no user has written, as `Shown.comments` has the others."""
     public = {schema_oid(0): _PUBLIC_COMMENT} if shown.database.public_comment is None else {}
     extensions = {each.oid: each.comment for each in EXTENSIONS.values() if each.is_built_in}
     return {"pg_extension": extensions, "pg_namespace": public}
 
 
-def description_rows(shown: Shown) -> Rows:
+def description_rows(shown: CatalogView) -> Rows:
     """Yield pg_description: the comments."""
 
     def row(oid: int, catalog_id: int, part: int, text: str | None) -> Rows:
@@ -57,7 +55,7 @@ def description_rows(shown: Shown) -> Rows:
             yield from row(found.oid, PG_CONSTRAINT, 0, found.index.comment)
 
 
-def shared_description_rows(shown: Shown) -> Rows:
+def shared_description_rows(shown: CatalogView) -> Rows:
     """Yield pg_shdescription: the comments on databases and roles."""
     for catalog, comments in _OF_SHARED_OBJECTS.items():
         for oid, text in comments(shown):
@@ -65,7 +63,7 @@ def shared_description_rows(shown: Shown) -> Rows:
                 yield {"objoid": oid, "classoid": CATALOG_TABLES[catalog].table_id, "description": text}
 
 
-def object_comment(shown: Shown, oid: int, catalog: str | None = None) -> str | None:
+def object_comment(shown: CatalogView, oid: int, catalog: str | None = None) -> str | None:
     """Return obj_description().  catalog: the table that lists the object; None for any."""
     if catalog is None:
         tables = ("pg_class", "pg_constraint", *_BUILT_IN, *shown.comments)
@@ -84,7 +82,7 @@ def object_comment(shown: Shown, oid: int, catalog: str | None = None) -> str | 
     return index.index.comment if index is not None and index.is_constraint and catalog == "pg_constraint" else None
 
 
-def column_comment(shown: Shown, oid: int, number: int) -> str | None:
+def column_comment(shown: CatalogView, oid: int, number: int) -> str | None:
     """Return col_description().  Number 0 stands for the relation."""
     if number == 0:
         return object_comment(shown, oid, "pg_class")
@@ -95,6 +93,6 @@ def column_comment(shown: Shown, oid: int, number: int) -> str | None:
     return columns[number - 1].comment if 0 < number <= len(columns) else None
 
 
-def shared_comment(shown: Shown, oid: int, catalog: str) -> str | None:
+def shared_comment(shown: CatalogView, oid: int, catalog: str) -> str | None:
     """Return shobj_description()."""
     return dict(_OF_SHARED_OBJECTS[catalog](shown)).get(oid) if catalog in _OF_SHARED_OBJECTS else None

@@ -14,17 +14,16 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import index_oids, object_oid
 from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
-from dsdb.sql.pg_catalog.hidden_values import Viewer
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Wanted, relation_oid
 from dsdb.sql.pg_catalog.postgres.activity_rows import all_sessions, warn
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields
-from dsdb.sql.pg_catalog.postgres.shown import Index, Shown, Wanted, relation_oid
+from dsdb.sql.pg_catalog.redaction import Viewer
 from dsdb.sql.ports.counters import PRIMARY, Command, CountsRequest, DatabaseCounts, IndexCounts, NodeCounts, Progress, TableCounts
 from dsdb.sql.session.context.counts import base_of
 
-_View = Callable[[Shown, Wanted], Awaitable[list[Fields]]]
+_View = Callable[[CatalogView, Wanted], Awaitable[list[Fields]]]
 
 
-async def _reports(shown: Shown, *, has_tables: bool = False) -> list[NodeCounts]:
+async def _reports(shown: CatalogView, *, has_tables: bool = False) -> list[NodeCounts]:
     request = CountsRequest(database_id=shown.database.database_id if has_tables else None)
     reports, missing = await shown.execution.services.cluster.counts(request)
     warn(shown, missing)
@@ -38,7 +37,7 @@ def _zeros(names: str) -> Fields:
 # ---- Databases ----
 
 
-async def _database_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def _database_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     sessions, reports = Counter(info.database for info in await all_sessions(shown)), await _reports(shown)
     started_us, stored = max([report.started_us for report in reports], default=0), shown.catalog.databases()
     databases = stored if shown.database in stored else (*stored, shown.database)
@@ -75,7 +74,7 @@ def _work(counts: DatabaseCounts) -> Fields:
     }
 
 
-async def _conflict_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def _conflict_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     none = _zeros("confl_tablespace confl_lock confl_snapshot confl_bufferpin confl_deadlock")
     return [none | {"datid": object_oid(each.database_id), "datname": each.name} for each in shown.catalog.databases()]
 
@@ -83,20 +82,20 @@ async def _conflict_rows(shown: Shown, _: Wanted) -> list[Fields]:
 # ---- Tables, indexes and sequences ----
 
 
-def _tables(shown: Shown, wanted: Wanted) -> Iterator[TableDescriptor]:
+def _tables(shown: CatalogView, wanted: Wanted) -> Iterator[TableDescriptor]:
     found = shown.wanted_relations(wanted, "relid", "relname")
     return (table for table in found if isinstance(table, TableDescriptor) and not is_virtual(table) and not table.is_view)
 
 
-def _names(shown: Shown, relation: TableDescriptor | SequenceDescriptor) -> Fields:
+def _names(shown: CatalogView, relation: TableDescriptor | SequenceDescriptor) -> Fields:
     return {"relid": relation_oid(relation), "schemaname": shown.schema_name(relation), "relname": relation.name}
 
 
-def _index_names(shown: Shown, found: Index) -> Fields:
+def _index_names(shown: CatalogView, found: Index) -> Fields:
     return _names(shown, found.table) | {"indexrelid": found.oid, "indexrelname": found.index.name}
 
 
-async def _counted_tables(shown: Shown, wanted: Wanted) -> Iterator[tuple[TableDescriptor, list[TableCounts]]]:
+async def _counted_tables(shown: CatalogView, wanted: Wanted) -> Iterator[tuple[TableDescriptor, list[TableCounts]]]:
     """Return the tables, each with the counts of the nodes that have used it."""
     found: dict[int, list[TableCounts]] = {}
     for report in await _reports(shown, has_tables=True):
@@ -116,7 +115,7 @@ def _of_index(counts: TableCounts, found: Index) -> IndexCounts:
     return counts.indexes.get(PRIMARY if found.is_primary else found.index.index_id) or IndexCounts()
 
 
-def _uses(shown: Shown, table: TableDescriptor, counts: TableCounts) -> Fields:
+def _uses(shown: CatalogView, table: TableDescriptor, counts: TableCounts) -> Fields:
     indexes = [_of_index(counts, found) for found in shown.indexes_of(table)]
     return _names(shown, table) | {
         "seq_scan": counts.scans,
@@ -130,7 +129,7 @@ def _uses(shown: Shown, table: TableDescriptor, counts: TableCounts) -> Fields:
     }
 
 
-async def _table_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+async def _table_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     rows: list[Fields] = []
     for table, parts in await _counted_tables(shown, wanted):
         counts, known = _sum(table, parts), shown.execution.services.statistics.peek(table)
@@ -147,13 +146,13 @@ async def _table_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
     return rows
 
 
-async def _transaction_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+async def _transaction_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     transaction = shown.execution.session.transaction
     known = {} if transaction is None else transaction.counts
     return [_uses(shown, table, known.get(table.table_id) or _sum(table, ())) for table in _tables(shown, wanted)]
 
 
-async def _index_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+async def _index_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     rows: list[Fields] = []
     for table, parts in await _counted_tables(shown, wanted):
         counts = _sum(table, parts)
@@ -163,22 +162,22 @@ async def _index_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
     return rows
 
 
-async def _table_page_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+async def _table_page_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     return [_names(shown, table) for table in _tables(shown, wanted)]
 
 
-async def _index_page_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+async def _index_page_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     return [_index_names(shown, found) for table in _tables(shown, wanted) for found in shown.indexes_of(table)]
 
 
-async def _sequence_page_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+async def _sequence_page_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     return [_names(shown, found) for found in shown.wanted_relations(wanted, "relid", "relname") if isinstance(found, SequenceDescriptor)]
 
 
 # ---- Progress ----
 
 
-async def _progress_rows(commands: Sequence[Command], shown: Shown, _: Wanted) -> list[Fields]:
+async def _progress_rows(commands: Sequence[Command], shown: CatalogView, _: Wanted) -> list[Fields]:
     """Return the running commands of some kinds.  As in PostgreSQL, a user sees no details of those of others."""
     running = [progress for report in await _reports(shown) for progress in report.running if progress.command in commands]
     viewer, sees_all = Viewer(shown.execution), shown.access.has_role(READ_ALL_STATS)
@@ -192,7 +191,7 @@ async def _progress_rows(commands: Sequence[Command], shown: Shown, _: Wanted) -
     return rows
 
 
-def _details(shown: Shown, progress: Progress) -> Fields:
+def _details(shown: CatalogView, progress: Progress) -> Fields:
     """Return the columns of all three views of progress."""
     table = shown.catalog.table_by_id(progress.table_id)
     known = None if table is None else shown.execution.services.statistics.peek(table)
@@ -220,7 +219,7 @@ _ABSENT_PARTS = """
 
 
 def _one_row(row: Fields) -> _View:
-    async def rows(shown: Shown, _: Wanted) -> list[Fields]:
+    async def rows(shown: CatalogView, _: Wanted) -> list[Fields]:
         return [row | {"stats_reset": shown.execution.services.started_us}]
 
     return rows
@@ -228,6 +227,7 @@ def _one_row(row: Fields) -> _View:
 
 _BUFFERS = "buffers_checkpoint buffers_clean maxwritten_clean buffers_backend buffers_backend_fsync buffers_alloc"
 _NO_TIMES: Fields = {"checkpoint_write_time": 0.0, "checkpoint_sync_time": 0.0}
+
 
 COUNTER_VIEWS: Mapping[str, _View] = {
     "pg_stat_archiver": _one_row(_zeros("archived_count failed_count")),

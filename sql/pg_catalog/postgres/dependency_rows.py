@@ -18,14 +18,14 @@ from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, type_oid
 from dsdb.sql.catalog.roles import ROOT_ID
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
-from dsdb.sql.ddl.objects.catalog_object import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject
-from dsdb.sql.ddl.objects.containers import Database, PublicSchema
-from dsdb.sql.ddl.objects.members import Routine
-from dsdb.sql.ddl.objects.relations import Table
-from dsdb.sql.ddl.objects.table_parts import ForeignKey, Index, ViewQuery, column_address
-from dsdb.sql.pg_catalog.postgres.extension_rows import members_of
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows, parent_index
-from dsdb.sql.pg_catalog.postgres.shown import Shown, relation_oid
+from dsdb.sql.ddl.core.objects import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject
+from dsdb.sql.ddl.databases import Database
+from dsdb.sql.ddl.routines.functions import Routine
+from dsdb.sql.ddl.schemas import PublicSchema
+from dsdb.sql.ddl.tables.objects import ForeignKey, Index, Table, ViewQuery, column_address
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows, relation_oid
+from dsdb.sql.pg_catalog.postgres.relation_rows import parent_index
+from dsdb.sql.pg_catalog.postgres.server_rows import members_of
 from dsdb.sql.types.sql_type import array_of
 
 Dependency = tuple[Address, Address, str]
@@ -38,13 +38,13 @@ def _fields(address: Address, prefix: str = "") -> Fields:
     return {f"{prefix}classid": table_id, f"{prefix}objid": address.oid, f"{prefix}objsubid": address.column}
 
 
-def _shown_objects(shown: Shown) -> Iterator[tuple[CatalogObject, Address]]:
+def _shown_objects(shown: CatalogView) -> Iterator[tuple[CatalogObject, Address]]:
     for each in shown.objects():
         if (address := each.address) is not None:
             yield each, address
 
 
-def dependency_rows(shown: Shown) -> Rows:
+def dependency_rows(shown: CatalogView) -> Rows:
     """Yield pg_depend."""
     extensions = shown.extensions if shown.has_others else []
     found = [(Address(*member), each.address, "e") for each in extensions for member in members_of(each.extension)]
@@ -55,7 +55,7 @@ def dependency_rows(shown: Shown) -> Rows:
         yield _fields(dependent) | _fields(needed, "ref") | {"deptype": kind}
 
 
-def _needs(shown: Shown, each: CatalogObject) -> Iterator[tuple[Address, str]]:
+def _needs(shown: CatalogView, each: CatalogObject) -> Iterator[tuple[Address, str]]:
     """Yield what an object needs: of a table, the columns in place of the whole, if it uses any."""
     covered: set[tuple[int, bool]] = set()
     for need in each.needed_columns():
@@ -71,7 +71,7 @@ def _needs(shown: Shown, each: CatalogObject) -> Iterator[tuple[Address, str]]:
             yield needed.address, need.strength
 
 
-def _of_postgres(shown: Shown, each: CatalogObject, own: Address) -> Iterator[Dependency]:
+def _of_postgres(shown: CatalogView, each: CatalogObject, own: Address) -> Iterator[Dependency]:
     """Yield the dependencies of an object that only PostgreSQL has, such as those of its array type."""
     if (type_ := shown.names.type_by_id(each.object_id) if own.table == "pg_type" or isinstance(each, Table) else None) is not None:
         named, relation = Address("pg_type", type_oid(type_)), Address("pg_class", object_oid(each.object_id))
@@ -99,7 +99,7 @@ def _of_postgres(shown: Shown, each: CatalogObject, own: Address) -> Iterator[De
                 yield own, Address("pg_constraint", index_oid(keyed, keyed.primary)), NORMAL
 
 
-def rule_rows(shown: Shown) -> Rows:
+def rule_rows(shown: CatalogView) -> Rows:
     """Yield pg_rewrite: each view has the one rule that PostgreSQL would run for it."""
     for view in shown.tables():
         if view.query is not None:
@@ -107,7 +107,7 @@ def rule_rows(shown: Shown) -> Rows:
             yield {**names, "ev_type": "1", "ev_enabled": "O", "is_instead": True}
 
 
-def role_dependency_rows(shown: Shown) -> Rows:
+def role_dependency_rows(shown: CatalogView) -> Rows:
     """Yield pg_shdepend for this database: the objects that a role owns (o), has rights on (a), or has policies for (r)."""
     databases = [(each, each.address) for each in Database.every(shown.place)] if shown.has_others else []
     for each, own in (*databases, *_shown_objects(shown)):

@@ -3,19 +3,19 @@
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from dsdb.sql.bind.definitions.showing.partition_text import bound_text, bounds_condition, partition_key_text
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import collation_oid, type_oid
 from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, default_class
 from dsdb.sql.catalog.partitioning import PartitionStrategy
-from dsdb.sql.pg_catalog.postgres.shown import Shown, attribute_numbers, relation_oid
+from dsdb.sql.ddl.tables.partition_text import bound_text, bounds_condition, partition_key_text
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, attribute_numbers, relation_oid
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.partitions.tree import partition_tree
 from dsdb.sql.types.type_ids import type_modifier
 from dsdb.storage.datum import Datum
 
 
-def partitioned_table_rows(shown: Shown) -> Iterator[dict[str, Datum]]:
+def partitioned_table_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
     """Yield pg_partitioned_table."""
     for table in shown.tables():
         if (key := table.partition_key) is None:
@@ -36,7 +36,7 @@ def partitioned_table_rows(shown: Shown) -> Iterator[dict[str, Datum]]:
         }
 
 
-def inheritance_rows(shown: Shown) -> Iterator[dict[str, Datum]]:
+def inheritance_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
     """Yield pg_inherits: partitions, and their indexes that belong to one of the parent."""
     for table in [each for each in shown.tables() if each.partition_of is not None]:
         for oid in (relation_oid(table), *[each.oid for each in shown.indexes_of(table)]):
@@ -44,12 +44,12 @@ def inheritance_rows(shown: Shown) -> Iterator[dict[str, Datum]]:
                 yield {"inhrelid": oid, "inhparent": parent, "inhseqno": 1, "inhdetachpending": False}
 
 
-def parent_of(shown: Shown, table: TableDescriptor) -> TableDescriptor | None:
+def parent_of(shown: CatalogView, table: TableDescriptor) -> TableDescriptor | None:
     """Return the table that a table is a partition of."""
     return None if table.partition_of is None else shown.catalog.table_by_id(table.partition_of.parent_id)
 
 
-def parent_oid(shown: Shown, oid: int) -> int:
+def parent_oid(shown: CatalogView, oid: int) -> int:
     """Return the oid of the table or index that another is a partition of, or 0."""
     index = shown.index(oid)
     table = shown.relation(oid) if index is None else index.table
@@ -59,7 +59,7 @@ def parent_oid(shown: Shown, oid: int) -> int:
     return next((each.oid for each in shown.indexes_of(parent) if each.index.name == index.index.parent_index), 0)
 
 
-def partition_oids(shown: Shown, oid: int) -> list[int] | None:
+def partition_oids(shown: CatalogView, oid: int) -> list[int] | None:
     """Return the oids of the direct partitions of a table or index; None unless it is partitioned."""
     index = shown.index(oid)
     table = shown.relation(oid) if index is None else index.table
@@ -71,7 +71,7 @@ def partition_oids(shown: Shown, oid: int) -> list[int] | None:
     return [each.oid for partition in partitions for each in shown.indexes_of(partition) if each.index.parent_index == index.index.name]
 
 
-def partition_class(shown: Shown, table: TableDescriptor) -> dict[str, Datum]:
+def partition_class(shown: CatalogView, table: TableDescriptor) -> dict[str, Datum]:
     """Return the columns of pg_class in which a partitioned table or a partition differs from other tables."""
     found: dict[str, Datum] = {}
     if table.partition_key is not None:
@@ -82,7 +82,7 @@ def partition_class(shown: Shown, table: TableDescriptor) -> dict[str, Datum]:
     return found
 
 
-def _ancestors(shown: Shown, oid: int) -> tuple[int, ...]:
+def _ancestors(shown: CatalogView, oid: int) -> tuple[int, ...]:
     """Return a partitioned relation or a partition, and those above it; none for other relations."""
     found = [oid]
     while parent := parent_oid(shown, found[-1]):
@@ -90,7 +90,7 @@ def _ancestors(shown: Shown, oid: int) -> tuple[int, ...]:
     return tuple(found) if len(found) > 1 or partition_oids(shown, oid) is not None else ()
 
 
-def _tree_column(shown: Shown, oid: int, place: int) -> tuple[int | None, ...]:
+def _tree_column(shown: CatalogView, oid: int, place: int) -> tuple[int | None, ...]:
     """Return one column of pg_partition_tree()."""
     levels, rows = [(oid, 0)] if _ancestors(shown, oid) else [], []
     for member, level in levels:
@@ -100,19 +100,19 @@ def _tree_column(shown: Shown, oid: int, place: int) -> tuple[int | None, ...]:
     return tuple([row[place] for row in rows])
 
 
-def _key_definition(shown: Shown, oid: int) -> str | None:
+def _key_definition(shown: CatalogView, oid: int) -> str | None:
     table = shown.relation(oid)
     return partition_key_text(table, shown.display()) if isinstance(table, TableDescriptor) and table.partition_key else None
 
 
-def _constraint_definition(shown: Shown, oid: int) -> str | None:
+def _constraint_definition(shown: CatalogView, oid: int) -> str | None:
     table = shown.relation(oid)
     if not isinstance(table, TableDescriptor):
         return None
     return bounds_condition(table, shown.catalog, shown.display(), lambda type_: shown.type_text(type_oid(type_), type_modifier(type_)))
 
 
-def _leaf_oid(shown: Shown, table_id: int, *values: Datum) -> int | None:
+def _leaf_oid(shown: CatalogView, table_id: int, *values: Datum) -> int | None:
     table = shown.catalog.table_by_id(table_id)
     tree = None if table is None else partition_tree(table, shown.catalog)
     return None if tree is None else relation_oid(tree.descend(values))

@@ -9,19 +9,18 @@ from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, TableDescriptor
 from dsdb.sql.catalog.jobs.replication_slots import PLUGIN
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, schema_oid
 from dsdb.sql.catalog.published_tables import Published, published_by
-from dsdb.sql.ddl.objects.publications import PublicationSchema, PublicationTable
+from dsdb.sql.ddl.publications import PublicationSchema, PublicationTable
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.pg_catalog.hidden_values import Viewer
+from dsdb.sql.pg_catalog.catalog_view import USER_OID, CatalogView, Fields, Rows, Wanted, attribute_numbers
 from dsdb.sql.pg_catalog.postgres.activity_rows import all_sessions
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
-from dsdb.sql.pg_catalog.postgres.shown import USER_OID, Shown, Wanted, attribute_numbers
+from dsdb.sql.pg_catalog.redaction import Viewer
 from dsdb.sql.ports.cluster import SenderInfo
 from dsdb.sql.session.context.replication_slots import abandoned_claim, existing_slots, retention
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
 
 
-def publication_rows(shown: Shown) -> Rows:
+def publication_rows(shown: CatalogView) -> Rows:
     """Yield pg_publication."""
     for each in shown.catalog.publications(shown.database_id):
         yield {
@@ -34,13 +33,13 @@ def publication_rows(shown: Shown) -> Rows:
         }
 
 
-def listed_schema_rows(shown: Shown) -> Rows:
+def listed_schema_rows(shown: CatalogView) -> Rows:
     """Yield pg_publication_namespace."""
     for each in PublicationSchema.every(shown.place):
         yield {"oid": each.oid, "pnpubid": object_oid(each.publication.object_id), "pnnspid": schema_oid(each.held.schema_id)}
 
 
-def listed_table_rows(shown: Shown) -> Rows:
+def listed_table_rows(shown: CatalogView) -> Rows:
     """Yield pg_publication_rel."""
     for each in PublicationTable.every(shown.place):
         yield {
@@ -52,7 +51,7 @@ def listed_table_rows(shown: Shown) -> Rows:
         }
 
 
-def published_table_rows(shown: Shown) -> Rows:
+def published_table_rows(shown: CatalogView) -> Rows:
     """Yield pg_publication_tables."""
     for publication in shown.catalog.publications(shown.database_id):
         for each in _tables(shown, publication):
@@ -65,7 +64,7 @@ def published_table_rows(shown: Shown) -> Rows:
             }
 
 
-def publication_tables(shown: Shown, name: str) -> str:
+def publication_tables(shown: CatalogView, name: str) -> str:
     """Return the rows of pg_get_publication_tables() as a JSON array.  Raises UndefinedObjectError."""
     publication = next((each for each in shown.catalog.publications(shown.database_id) if each.name == name), None)
     if publication is None:
@@ -77,7 +76,7 @@ def publication_tables(shown: Shown, name: str) -> str:
     return json.dumps(rows, ensure_ascii=False)
 
 
-def _tables(shown: Shown, publication: PublicationDescriptor) -> Iterator[Published]:
+def _tables(shown: CatalogView, publication: PublicationDescriptor) -> Iterator[Published]:
     """Yield the tables that subscribers know a publication by."""
     for table in shown.catalog.tables(shown.database_id):
         found = published_by(publication, table, shown.catalog)
@@ -85,7 +84,7 @@ def _tables(shown: Shown, publication: PublicationDescriptor) -> Iterator[Publis
             yield found
 
 
-def _filter(shown: Shown, listed: ListedTable | None, table: TableDescriptor) -> str | None:
+def _filter(shown: CatalogView, listed: ListedTable | None, table: TableDescriptor) -> str | None:
     text = row_filter(listed, table)
     return None if text is None else shown.display().expression(text, table)
 
@@ -94,7 +93,7 @@ def _numbers(listed: ListedTable | None, table: TableDescriptor) -> tuple[int, .
     return tuple(sorted(map(attribute_numbers(table).__getitem__, listed.columns))) if listed is not None and listed.columns else None
 
 
-async def slot_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def slot_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_replication_slots."""
     services = shown.execution.services
     slots, _absent = await existing_slots(services.begin())
@@ -125,7 +124,7 @@ async def slot_rows(shown: Shown, _: Wanted) -> list[Fields]:
     ]
 
 
-async def sender_rows(shown: Shown, _: Wanted) -> list[Fields]:
+async def sender_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_replication."""
     viewer, rows = Viewer(shown.execution), list[Fields]()
     for info in await all_sessions(shown):

@@ -1,11 +1,10 @@
 """Rows of the tables about relations: pg_class, pg_attribute, pg_index, pg_constraint and the like."""
 
-from collections.abc import Iterator
 from itertools import repeat
-from typing import TypeAlias
 
 from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.definitions.used_columns import columns_in_order
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -23,6 +22,7 @@ from dsdb.sql.catalog.object_ids import (
     role_oid,
     row_constraint_oids,
     row_type_oid,
+    schema_oid,
     toast_oid,
     trigger_oid,
     type_oid,
@@ -33,21 +33,16 @@ from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
 from dsdb.sql.catalog.virtual.own_types import ROW_TYPE_OIDS
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
-from dsdb.sql.ddl.objects.show_sequences import type_of_sequence
+from dsdb.sql.ddl.sequences import type_of_sequence
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, attribute_numbers, composites, relation_oid
 from dsdb.sql.pg_catalog.postgres.access_lists import shown_list
-from dsdb.sql.pg_catalog.postgres.composite_rows import composite_class, composites
-from dsdb.sql.pg_catalog.postgres.domain_rows import domain_constraint_rows
-from dsdb.sql.pg_catalog.postgres.operator_names import exclusion_oids
+from dsdb.sql.pg_catalog.postgres.operator_rows import exclusion_oids
 from dsdb.sql.pg_catalog.postgres.partition_rows import parent_of, parent_oid, partition_class, partition_oids
-from dsdb.sql.pg_catalog.postgres.shown import Index, Shown, attribute_numbers, relation_oid
+from dsdb.sql.pg_catalog.postgres.type_rows import domain_constraint_rows
 from dsdb.sql.types.collation import built_in_collation
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier
 from dsdb.storage.datum import Datum
-
-Fields: TypeAlias = dict[str, Datum]
-"""A row by column name.  Columns that it lacks are NULL in views, and 0, false or NULL in tables."""
-Rows: TypeAlias = Iterator[Fields]
 
 PG_CLASS, PG_CONSTRAINT = CATALOG_TABLES["pg_class"].table_id, CATALOG_TABLES["pg_constraint"].table_id
 _HEAP, _TOAST_SCHEMA = 2, 99
@@ -61,7 +56,7 @@ _ACTIONS = {
 }
 
 
-def class_rows(shown: Shown) -> Rows:
+def class_rows(shown: CatalogView) -> Rows:
     """Yield pg_class: tables, views, sequences and indexes."""
     for relation in shown.relations():
         common: Fields = {
@@ -101,7 +96,7 @@ def class_rows(shown: Shown) -> Rows:
         }
 
 
-def _toast_rows(shown: Shown) -> Rows:
+def _toast_rows(shown: CatalogView) -> Rows:
     """Yield a TOAST table for each table with `toast.` parameters, because clients look for these there."""
     for table in shown.tables():
         if options := tuple([each.removeprefix(TOAST_PREFIX) for each in table.parameters if each.startswith(TOAST_PREFIX)]):
@@ -109,7 +104,7 @@ def _toast_rows(shown: Shown) -> Rows:
             yield names | {"relkind": "t", "relowner": role_oid(table.owner_id), "relpersistence": "p", "reloptions": options}
 
 
-def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
+def _table_class(shown: CatalogView, table: TableDescriptor) -> Fields:
     is_view = table.is_view or is_virtual(table)
     parameters = [each for each in table.parameters if not each.startswith(TOAST_PREFIX)]
     return {
@@ -131,7 +126,7 @@ def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
     }
 
 
-def persistence(shown: Shown, relation: TableDescriptor | SequenceDescriptor) -> str:
+def persistence(shown: CatalogView, relation: TableDescriptor | SequenceDescriptor) -> str:
     """Return t for a temporary relation, u for an unlogged one and for the sequences of its columns, else p."""
     owner_id = relation.owner_table_id if isinstance(relation, SequenceDescriptor) else None
     owner = None if owner_id is None else shown.catalog.table_by_id(owner_id)
@@ -140,17 +135,7 @@ def persistence(shown: Shown, relation: TableDescriptor | SequenceDescriptor) ->
     return "t" if schema is not None and schema.is_temporary else "u" if is_unlogged else "p"
 
 
-def estimated_rows(shown: Shown, oid: int) -> float | None:
-    """Return pg_class.reltuples of a table or an index; None if there are no statistics."""
-    table = shown.relation(oid) if (index := shown.index(oid)) is None else index.table
-    if not isinstance(table, TableDescriptor) or table.is_view or is_virtual(table):
-        return None
-    leaves = [each for each in shown.catalog.family(table.table_id) if each.partition_key is None]
-    known = [found.rows for found in map(shown.execution.services.statistics.of, leaves) if found is not None]
-    return float(sum(known)) if known else None
-
-
-def attribute_rows(shown: Shown) -> Rows:
+def attribute_rows(shown: CatalogView) -> Rows:
     """Yield pg_attribute: the columns of tables, views and sequences, and the keys of indexes."""
     for relation in shown.relations():
         table = relation if isinstance(relation, TableDescriptor) else sequence_table(relation)
@@ -207,7 +192,7 @@ def _type_columns(type_: SqlType) -> Fields:
     }
 
 
-def default_rows(shown: Shown) -> Rows:
+def default_rows(shown: CatalogView) -> Rows:
     """Yield pg_attrdef: the expressions of DEFAULT and GENERATED."""
     display = shown.display()
     for table in shown.tables():
@@ -219,7 +204,7 @@ def default_rows(shown: Shown) -> Rows:
                 yield {"oid": default_oid(table, number), "adrelid": relation_oid(table), "adnum": number, "adbin": text}
 
 
-def index_rows(shown: Shown) -> Rows:
+def index_rows(shown: CatalogView) -> Rows:
     """Yield pg_index."""
     for each in shown.indexes():
         yield _index(each, shown.display())
@@ -257,7 +242,7 @@ def _key_collation(type_: SqlType, name: str) -> int:
     return collation_oid(type_.with_collation(built_in_collation(name)) if name else type_)
 
 
-def constraint_rows(shown: Shown) -> Rows:
+def constraint_rows(shown: CatalogView) -> Rows:
     """Yield pg_constraint."""
     if shown.has_others:
         yield from domain_constraint_rows(shown)
@@ -314,7 +299,7 @@ def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
     return own | {"conbin": found.expression, "conkey": key or None}
 
 
-def parent_index(shown: Shown, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:
+def parent_index(shown: CatalogView, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:
     """Return the table and the unique index that a foreign key refers to."""
     parent = shown.catalog.table_by_id(found.parent_id)
     assert parent is not None, "a parent table cannot be dropped alone"
@@ -322,7 +307,7 @@ def parent_index(shown: Shown, found: ForeignKeyDescriptor) -> tuple[TableDescri
     return parent, next((each for each in keys if {part.column_id for part in each.index.columns} == set(found.parent_columns)), None)
 
 
-def _foreign_key(shown: Shown, table: TableDescriptor, found: ForeignKeyDescriptor) -> Fields:
+def _foreign_key(shown: CatalogView, table: TableDescriptor, found: ForeignKeyDescriptor) -> Fields:
     parent, key = parent_index(shown, found)
     numbers, theirs = attribute_numbers(table), attribute_numbers(parent)
     return {
@@ -342,7 +327,7 @@ def _foreign_key(shown: Shown, table: TableDescriptor, found: ForeignKeyDescript
     }
 
 
-def sequence_rows(shown: Shown) -> Rows:
+def sequence_rows(shown: CatalogView) -> Rows:
     """Yield pg_sequence."""
     for found in shown.relations():
         if isinstance(found, SequenceDescriptor):
@@ -356,3 +341,20 @@ def sequence_rows(shown: Shown) -> Rows:
                 "seqcache": found.asked_cache,
                 "seqcycle": found.is_cyclic,
             }
+
+
+def composite_class(composite: CompositeDescriptor) -> dict[str, Datum]:
+    """Return the row of pg_class."""
+    return {
+        "oid": object_oid(composite.type_id),
+        "relname": composite.name,
+        "relnamespace": schema_oid(composite.schema_id),
+        "reltype": type_oid(composite.defined_type),
+        "relowner": role_oid(composite.owner_id),
+        "relpersistence": "p",
+        "relkind": "c",
+        "relnatts": len(composite.names),
+        "reltuples": -1.0,
+        "relispopulated": True,
+        "relreplident": "n",
+    }

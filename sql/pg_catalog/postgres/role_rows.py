@@ -1,20 +1,22 @@
-"""Rows of the tables about roles."""
+"""Rows of the tables about roles, and of pg_policy and pg_policies."""
 
 from collections.abc import Iterator
 
 import msgspec
 
-from dsdb.sql.catalog.object_ids import role_oid
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_ids import object_oid, policy_oid, role_oid
+from dsdb.sql.catalog.policies import ALL, DELETE, INSERT, SELECT, UPDATE, PolicyDescriptor
 from dsdb.sql.catalog.rights import all_roles
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
-from dsdb.sql.pg_catalog.postgres.relation_rows import Rows
-from dsdb.sql.pg_catalog.postgres.setting_rows import setting_texts
-from dsdb.sql.pg_catalog.postgres.shown import USER_OID, Shown
+from dsdb.sql.pg_catalog.catalog_view import USER_OID, CatalogView, Rows
+from dsdb.sql.pg_catalog.postgres.session_rows import setting_texts
 
 _HIDDEN_PASSWORD = "********"
+_COMMANDS = {ALL: "*", SELECT: "r", INSERT: "a", UPDATE: "w", DELETE: "d"}
 
 
-def _roles(shown: Shown) -> Iterator[tuple[int, RoleDescriptor]]:
+def _roles(shown: CatalogView) -> Iterator[tuple[int, RoleDescriptor]]:
     """Yield all roles with their oids, and the session's user, who acts as `root` if it is the only role."""
     for role in all_roles(shown.catalog):
         yield role_oid(role.role_id), role
@@ -22,7 +24,7 @@ def _roles(shown: Shown) -> Iterator[tuple[int, RoleDescriptor]]:
         yield USER_OID, msgspec.structs.replace(ROOT, name=shown.user)
 
 
-def identity_rows(shown: Shown) -> Rows:
+def identity_rows(shown: CatalogView) -> Rows:
     """Yield pg_authid, with the verifiers of passwords.  The binder lets only superusers read it."""
     for oid, role in _roles(shown):
         yield {
@@ -42,13 +44,13 @@ def identity_rows(shown: Shown) -> Rows:
         }
 
 
-def role_rows(shown: Shown) -> Rows:
+def role_rows(shown: CatalogView) -> Rows:
     """Yield pg_roles, which everybody may read."""
     for row in identity_rows(shown):
         yield row | {"rolpassword": _HIDDEN_PASSWORD}
 
 
-def shadow_rows(shown: Shown) -> Rows:
+def shadow_rows(shown: CatalogView) -> Rows:
     """Yield pg_shadow, with the verifiers of passwords.  The binder lets only superusers read it."""
     for oid, role in _roles(shown):
         if role.can_login:
@@ -65,13 +67,13 @@ def shadow_rows(shown: Shown) -> Rows:
             }
 
 
-def user_rows(shown: Shown) -> Rows:
+def user_rows(shown: CatalogView) -> Rows:
     """Yield pg_user, which everybody may read."""
     for row in shadow_rows(shown):
         yield row | {"passwd": _HIDDEN_PASSWORD}
 
 
-def group_rows(shown: Shown) -> Rows:
+def group_rows(shown: CatalogView) -> Rows:
     """Yield pg_auth_members."""
     for role in all_roles(shown.catalog):
         for membership in role.member_of:
@@ -83,10 +85,45 @@ def group_rows(shown: Shown) -> Rows:
             }
 
 
-def group_list_rows(shown: Shown) -> Rows:
+def group_list_rows(shown: CatalogView) -> Rows:
     """Yield pg_group: the roles that cannot log in, with their members."""
     roles = all_roles(shown.catalog)
     for group in roles:
         if not group.can_login:
             members = [role_oid(role.role_id) for role in roles if any(each.role_id == group.role_id for each in role.member_of)]
             yield {"groname": group.name, "grosysid": role_oid(group.role_id), "grolist": tuple(members)}
+
+
+def _policies(shown: CatalogView) -> Iterator[tuple[TableDescriptor, PolicyDescriptor]]:
+    for table in shown.tables():
+        yield from ((table, policy) for policy in table.policies)
+
+
+def policy_rows(shown: CatalogView) -> Rows:
+    """Yield pg_policy."""
+    for table, policy in _policies(shown):
+        yield {
+            "oid": policy_oid(table, policy),
+            "polname": policy.name,
+            "polrelid": object_oid(table.table_id),
+            "polcmd": _COMMANDS[policy.command],
+            "polpermissive": policy.is_permissive,
+            "polroles": tuple(sorted(map(role_oid, policy.role_ids))),
+            "polqual": shown.display().policy(table, policy, of_new_rows=False),
+            "polwithcheck": shown.display().policy(table, policy, of_new_rows=True),
+        }
+
+
+def listed_policy_rows(shown: CatalogView) -> Rows:
+    """Yield pg_policies."""
+    for table, policy in _policies(shown):
+        yield {
+            "schemaname": shown.schema_name(table),
+            "tablename": table.name,
+            "policyname": policy.name,
+            "permissive": "PERMISSIVE" if policy.is_permissive else "RESTRICTIVE",
+            "roles": tuple(sorted([shown.role_name(role_oid(role_id)) or "public" for role_id in policy.role_ids])),
+            "cmd": policy.command.upper(),
+            "qual": shown.display().policy(table, policy, of_new_rows=False),
+            "with_check": shown.display().policy(table, policy, of_new_rows=True),
+        }

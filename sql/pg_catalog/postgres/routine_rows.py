@@ -6,20 +6,19 @@ Not here: the oids of built-in functions (`functions_table`), and the texts of d
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from dsdb.sql.bind.definitions.showing import routine_text
 from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
-from dsdb.sql.ddl.objects.functions_table import FUNCTION_ENTRIES, KINDS, FunctionEntry
-from dsdb.sql.ddl.objects.members import Routine
+from dsdb.sql.ddl.routines.built_in import FUNCTION_ENTRIES, PROKINDS, FunctionEntry
+from dsdb.sql.ddl.routines.functions import Routine
+from dsdb.sql.ddl.routines.text import arguments_text, create_routine_text, default_text, result_text, shown_settings, standard_body_text
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import FunctionKind, Volatility
+from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows
 from dsdb.sql.pg_catalog.postgres.access_lists import object_list
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
-from dsdb.sql.pg_catalog.postgres.routine_names import BUILT_IN, built_in_arguments, routine_of
-from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown
+from dsdb.sql.pg_catalog.reg_types import BUILT_IN, built_in_arguments, routine_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.type_ids import TYPE_ENTRIES, type_text
 
@@ -32,7 +31,7 @@ _VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.V
 _ITEM_TYPES = {TypeName.ANYARRAY: TypeName.ANYELEMENT, TypeName.ANYCOMPATIBLEARRAY: TypeName.ANYCOMPATIBLE}
 
 
-def function_rows(shown: Shown) -> Rows:
+def function_rows(shown: CatalogView) -> Rows:
     """Yield pg_proc."""
     yield from map(_built_in_row, FUNCTION_ENTRIES)
     for routine in shown.catalog.members(shown.database_id):
@@ -49,7 +48,7 @@ def _built_in_row(entry: FunctionEntry) -> Fields:
         "prolang": _INTERNAL,
         "procost": 1.0,
         "provariadic": _ITEM_OIDS.get(entry.arguments[-1], entry.arguments[-1]) if entry.overload.variadic else 0,
-        "prokind": KINDS[entry.overload.kind],
+        "prokind": PROKINDS[entry.overload.kind],
         "proisstrict": entry.overload.strict,
         "proretset": entry.overload.kind is FunctionKind.SET,
         "prorows": _SET_ROWS if entry.overload.kind is FunctionKind.SET else 0.0,
@@ -64,7 +63,7 @@ def _built_in_row(entry: FunctionEntry) -> Fields:
     }
 
 
-def _routine_row(shown: Shown, routine: RoutineDescriptor) -> Fields:
+def _routine_row(shown: CatalogView, routine: RoutineDescriptor) -> Fields:
     return {
         "oid": object_oid(routine.routine_id),
         "proname": routine.name,
@@ -82,17 +81,17 @@ def _routine_row(shown: Shown, routine: RoutineDescriptor) -> Fields:
         "proparallel": routine.parallel,
         "prorettype": type_oid(routine.result),
         "prosrc": routine.source,
-        "prosqlbody": routine_text.standard_body_text(routine, shown.display()),
-        "proconfig": tuple([f"{name}={value}" for name, value in routine_text.shown_settings(routine)]) or None,
+        "prosqlbody": standard_body_text(routine, shown.display()),
+        "proconfig": tuple([f"{name}={value}" for name, value in shown_settings(routine)]) or None,
         "proacl": object_list(shown, "f", Routine(shown.place, routine)),
     }
 
 
-def _argument_fields(shown: Shown, routine: RoutineDescriptor) -> Fields:
+def _argument_fields(shown: CatalogView, routine: RoutineDescriptor) -> Fields:
     arguments, inputs = routine.arguments, routine.inputs
     has_modes = any(each.mode is not ArgumentMode.IN for each in arguments)
     items = [_item_type(each.type) for each in inputs if each.mode is ArgumentMode.VARIADIC]
-    defaults = [text for each in inputs if (text := routine_text.default_text(each, shown.display())) is not None]
+    defaults = [text for each in inputs if (text := default_text(each, shown.display())) is not None]
     return {
         "provariadic": type_oid(items[0]) if items else 0,
         "pronargs": len(inputs),
@@ -109,7 +108,7 @@ def _item_type(array: SqlType) -> SqlType:
     return array.element or SqlType(_ITEM_TYPES[array.name])
 
 
-def language_rows(shown: Shown) -> Rows:
+def language_rows(shown: CatalogView) -> Rows:
     """Yield pg_language.  Other languages than SQL are there with their extensions."""
     yield {"oid": _INTERNAL, "lanname": "internal", "lanowner": ROOT_OID}
     for name in ("sql", *[each.name for each in shown.extensions if each.name in LANGUAGE_OIDS]):
@@ -127,8 +126,8 @@ def _no_definition(entry: FunctionEntry) -> None:
 
 def _by_oid(
     of_routine: Callable[[RoutineDescriptor, Display], object], of_built_in: Callable[[FunctionEntry], object]
-) -> Callable[[Shown, int], object]:
-    def evaluate(shown: Shown, oid: int) -> object:
+) -> Callable[[CatalogView, int], object]:
+    def evaluate(shown: CatalogView, oid: int) -> object:
         if (routine := routine_of(shown, oid)) is not None:
             return of_routine(routine, shown.display())
         return of_built_in(BUILT_IN[oid]) if oid in BUILT_IN else None
@@ -136,19 +135,19 @@ def _by_oid(
     return evaluate
 
 
-def _argument_default(shown: Shown, oid: int, number: int) -> str | None:
+def _argument_default(shown: CatalogView, oid: int, number: int) -> str | None:
     routine = routine_of(shown, oid)
     is_there = routine is not None and 0 < number <= len(routine.arguments)
-    return routine_text.default_text(routine.arguments[number - 1], shown.display()) if routine is not None and is_there else None
+    return default_text(routine.arguments[number - 1], shown.display()) if routine is not None and is_there else None
 
 
 ROUTINE_FUNCTIONS: Mapping[str, Callable[..., object]] = {
     "pg_function_is_visible": _by_oid(lambda routine, display: routine in display.names.routines((routine.name,)), lambda _: True),
     "pg_get_function_arg_default": _argument_default,
-    "pg_get_function_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=True), built_in_arguments),
-    "pg_get_function_identity_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=False), built_in_arguments),
-    "pg_get_function_result": _by_oid(routine_text.result_text, _built_in_result),
-    "pg_get_function_sqlbody": _by_oid(routine_text.standard_body_text, lambda _: None),
-    "pg_get_functiondef": _by_oid(routine_text.create_routine_text, _no_definition),
+    "pg_get_function_arguments": _by_oid(partial(arguments_text, has_defaults=True), built_in_arguments),
+    "pg_get_function_identity_arguments": _by_oid(partial(arguments_text, has_defaults=False), built_in_arguments),
+    "pg_get_function_result": _by_oid(result_text, _built_in_result),
+    "pg_get_function_sqlbody": _by_oid(standard_body_text, lambda _: None),
+    "pg_get_functiondef": _by_oid(create_routine_text, _no_definition),
 }
 """By name."""

@@ -3,15 +3,14 @@
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid
 from dsdb.sql.functions.search.dictionaries import DICTIONARIES, UNACCENT, mapping_of, stop_words
 from dsdb.sql.functions.search.tokens import PARSER_OID, TOKEN_TYPES
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
-from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown
+from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
 
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _TEMPLATES = {SIMPLE: 3_727, "snowball": 13_400, UNACCENT: 13_398}
 
 
-def configuration_rows(shown: Shown) -> Rows:
+def configuration_rows(shown: CatalogView) -> Rows:
     """Yield pg_ts_config."""
     for name, oid in CONFIGURATIONS.items():
         yield {"oid": oid, "cfgname": name, "cfgnamespace": _CATALOG_ID, "cfgowner": ROOT_OID, "cfgparser": PARSER_OID}
@@ -20,13 +19,13 @@ def configuration_rows(shown: Shown) -> Rows:
         yield row | {"cfgnamespace": schema_oid(each.schema_id), "cfgowner": role_oid(each.owner_id)}
 
 
-def configuration_is_visible(shown: Shown, oid: int) -> bool:
+def configuration_is_visible(shown: CatalogView, oid: int) -> bool:
     """Tell whether a configuration's name finds it without a schema."""
     found = shown.names.configuration_in_text(str(oid))
     return found is None or shown.names.configuration((found.name,)) == found
 
 
-def mapping_rows(shown: Shown) -> Rows:
+def mapping_rows(shown: CatalogView) -> Rows:
     """Yield pg_ts_config_map."""
     mappings = {oid: mapping_of(name) for name, oid in CONFIGURATIONS.items()}
     for oid, mapping in (mappings | {object_oid(each.configuration_id): each.mapping for each in shown.names.configurations()}).items():
@@ -35,7 +34,7 @@ def mapping_rows(shown: Shown) -> Rows:
                 yield {"mapcfg": oid, "maptokentype": list(TOKEN_TYPES).index(kind) + 1, "mapseqno": place, "mapdict": DICTIONARIES[name]}
 
 
-def dictionary_rows(_: Shown) -> Rows:
+def dictionary_rows(_: CatalogView) -> Rows:
     """Yield pg_ts_dict."""
     for name, oid in DICTIONARIES.items():
         language = name.removesuffix("_stem")
@@ -44,12 +43,12 @@ def dictionary_rows(_: Shown) -> Rows:
         yield row | {"dicttemplate": _TEMPLATES.get(name, _TEMPLATES["snowball"]), "dictinitoption": None if name == language else options}
 
 
-def parser_rows(_: Shown) -> Rows:
+def parser_rows(_: CatalogView) -> Rows:
     """Yield pg_ts_parser."""
     yield {"oid": PARSER_OID, "prsname": "default", "prsnamespace": _CATALOG_ID}
 
 
-def template_rows(_: Shown) -> Rows:
+def template_rows(_: CatalogView) -> Rows:
     """Yield pg_ts_template."""
     for name, oid in _TEMPLATES.items():
         yield {"oid": oid, "tmplname": name, "tmplnamespace": _CATALOG_ID}

@@ -1,20 +1,23 @@
-"""Rows of the tables about what the server has: schemas, databases, functions, settings and the like."""
+"""Rows of the tables about the server: schemas, databases, collations, time zones, extensions, keywords and the like."""
 
 import datetime
 import functools
 import zoneinfo
+from collections.abc import Iterator
 
 from dsdb.sql.catalog.code.collations import CollationDescriptor
+from dsdb.sql.catalog.code.extensions import EXTENSIONS, FORMER_EXTENSION, SYSTEM_EXTENSION, Extension
+from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid, schema_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
-from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
+from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows, Wanted
 from dsdb.sql.pg_catalog.postgres.access_lists import shown_list
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
-from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, UNRESERVED
 from dsdb.sql.types.collation import (
     DEFAULT_NAME,
     DEFAULT_OID,
@@ -25,7 +28,10 @@ from dsdb.sql.types.collation import (
     is_of_icu,
     order_of,
 )
+from dsdb.sql.types.sql_type import DEFINITIONS
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
+from dsdb.sql.types.times.time_zone import abbreviated_zone
+from dsdb.sql.types.times.zone_abbreviations import CHANGING, FIXED, OF_SUMMER
 
 _DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants
 _USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
@@ -37,9 +43,15 @@ _ZONE_VALUES = 20
 TABLESPACE = "pg_default"
 _TABLESPACE_ID = 1_663
 _ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
+_CATEGORIES = (
+    (UNRESERVED, "U", "unreserved"),
+    (COLUMN_NAMES, "C", "unreserved (cannot be function or type name)"),
+    (FUNCTION_NAMES, "T", "reserved (can be function or type name)"),
+    (RESERVED, "R", "reserved"),
+)
 
 
-def namespace_rows(shown: Shown) -> Rows:
+def namespace_rows(shown: CatalogView) -> Rows:
     """Yield pg_namespace."""
     owned = {object_oid(schema.schema_id): (schema.owner_id, schema.grants) for schema in shown.catalog.schemas(shown.database.database_id)}
     owned[PUBLIC_OID] = (shown.public_owner_id, shown.database.public_grants)
@@ -48,7 +60,7 @@ def namespace_rows(shown: Shown) -> Rows:
         yield {"oid": oid, "nspname": name, "nspowner": role_oid(owner_id), "nspacl": shown_list(shown, "n", owner_id, grants)}
 
 
-def initial_privilege_rows(shown: Shown) -> Rows:
+def initial_privilege_rows(shown: CatalogView) -> Rows:
     """Yield pg_init_privs: the rights on the schemas of a new database.  pg_dump writes only those that differ."""
     public = {PUBLIC_OID: DATABASE_OWNER.role_id} if shown.database.has_public else {}
     for oid, owner_id in (dict.fromkeys(SCHEMA_OIDS.values(), ROOT_ID) | public).items():
@@ -56,7 +68,7 @@ def initial_privilege_rows(shown: Shown) -> Rows:
         yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": shown_list(shown, "n", owner_id, _USAGE)}
 
 
-def database_rows(shown: Shown) -> Rows:
+def database_rows(shown: CatalogView) -> Rows:
     """Yield pg_database.  Only its own sessions see the implicit database."""
     stored = shown.catalog.databases()
     for database in stored if shown.database in stored else (*stored, shown.database):
@@ -84,7 +96,7 @@ _KINDS = {"table": "r", "sequence": "S", "schema": "n", "routine": "f", "type": 
 _OF_EVERYONE = {"routine": Right.EXECUTE, "type": Right.USAGE}
 
 
-def default_acl_rows(shown: Shown) -> Rows:
+def default_acl_rows(shown: CatalogView) -> Rows:
     """Yield pg_default_acl: rights on objects that will be created."""
     places: dict[tuple[int, str, int | None], list[Grant]] = {}
     for found in shown.database.default_grants:
@@ -106,18 +118,18 @@ def default_acl_rows(shown: Shown) -> Rows:
         }
 
 
-def tablespace_rows(_: Shown) -> Rows:
+def tablespace_rows(_: CatalogView) -> Rows:
     """Yield pg_tablespace."""
     yield {"oid": _TABLESPACE_ID, "spcname": TABLESPACE, "spcowner": ROOT_OID}
 
 
-def access_method_rows(_: Shown) -> Rows:
+def access_method_rows(_: CatalogView) -> Rows:
     """Yield pg_am."""
     for name, oid, kind in _ACCESS_METHODS:
         yield {"oid": oid, "amname": name, "amtype": kind}
 
 
-def collation_rows(shown: Shown) -> Rows:
+def collation_rows(shown: CatalogView) -> Rows:
     """Yield pg_collation."""
     yield from _built_in_collations()
     for each in shown.catalog.members(shown.database.database_id):
@@ -149,7 +161,7 @@ def _collation(collation: Collation, libc_locale: str | None) -> Fields:
     }
 
 
-async def time_zone_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+async def time_zone_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     """Return pg_timezone_names, with the offsets of this moment.  Each zone is read from its file."""
     now = datetime.datetime.fromtimestamp(shown.execution.services.now() / SECOND_MICROSECONDS, datetime.UTC)
     rows: list[Fields] = []
@@ -167,6 +179,67 @@ def _zone_names() -> list[str]:
     return sorted(zoneinfo.available_timezones())
 
 
-def no_rows(_: Shown) -> Rows:
+def no_rows(_: CatalogView) -> Rows:
     """Yield nothing: dsdb has no objects of this kind."""
     return iter(())
+
+
+def keyword_rows(_: CatalogView) -> Rows:
+    """Yield pg_get_keywords()."""
+    for name, code, category in sorted([(word.lower(), code, text) for words, code, text in _CATEGORIES for word in sorted(words)]):
+        is_bare = name.upper() not in LABELS_AFTER_AS
+        label = "can be bare label" if is_bare else "requires AS"
+        yield {"word": name, "catcode": code, "barelabel": is_bare, "catdesc": category, "baredesc": label}
+
+
+def build_rows(shown: CatalogView) -> Rows:
+    """Yield pg_config.  Its other rows name the folders and compilers of PostgreSQL's build."""
+    yield {"name": "VERSION", "setting": f"PostgreSQL {shown.execution.session.setting('server_version')}"}
+
+
+def zone_abbreviation_rows(shown: CatalogView) -> Rows:
+    """Yield pg_timezone_abbrevs, with the offsets of this moment."""
+    now = shown.execution.services.now()
+    moment = datetime.datetime.fromtimestamp(now / SECOND_MICROSECONDS, datetime.UTC)
+    for name in sorted(FIXED | CHANGING):
+        if (zone := abbreviated_zone(name)) is not None:
+            is_summer = name in OF_SUMMER or (name in CHANGING and bool(moment.astimezone(zoneinfo.ZoneInfo(CHANGING[name])).dst()))
+            yield {"abbrev": name.upper(), "utc_offset": (0, 0, zone.offset_at(now)), "is_dst": is_summer}
+
+
+def members_of(extension: Extension) -> Iterator[tuple[str, int]]:
+    """Yield for each member the table of pg_catalog that lists it, and its oid."""
+    if extension is SYSTEM_EXTENSION:
+        yield "pg_namespace", SCHEMA_OIDS[SYSTEM_SCHEMA]
+        yield from (("pg_class", table.table_id) for table in SYSTEM_TABLES.values())
+    if extension.name in LANGUAGE_OIDS:
+        yield "pg_language", LANGUAGE_OIDS[extension.name]
+    for type_ in DEFINITIONS.values():
+        if type_.extension == extension.name:
+            yield from (("pg_type", type_.entry.oid), ("pg_type", type_.entry.array))
+
+
+def extension_rows(shown: CatalogView) -> Rows:
+    """Yield pg_extension."""
+    for each in shown.extensions:
+        names: Fields = {"oid": each.extension.oid, "extname": each.name, "extversion": each.extension.version}
+        place: Fields = {"extowner": role_oid(each.held.owner_id), "extnamespace": shown.extension_schema_oid(each.name)}
+        yield names | place | {"extrelocatable": each.extension.is_relocatable}
+
+
+def available_extension_rows(shown: CatalogView) -> Rows:
+    """Yield pg_available_extensions, and pg_available_extension_versions."""
+    installed = {each.name for each in shown.extensions}
+    for each in (FORMER_EXTENSION, *EXTENSIONS.values()):
+        yield {
+            "name": each.name,
+            "default_version": each.version,
+            "installed_version": each.version if each.name in installed else None,
+            "version": each.version,
+            "installed": each.name in installed,
+            "superuser": True,
+            "trusted": each.is_trusted,
+            "relocatable": each.is_relocatable,
+            "schema": None if each.is_relocatable else PG_CATALOG,
+            "comment": each.comment,
+        }

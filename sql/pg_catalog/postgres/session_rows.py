@@ -1,18 +1,70 @@
-"""Rows of the views about the session itself: pg_cursors and pg_prepared_statements."""
+"""Rows of the tables about the session: pg_settings, pg_db_role_setting, pg_cursors and pg_prepared_statements."""
 
-from dsdb.sql.catalog.object_ids import type_oid
-from dsdb.sql.pg_catalog.postgres.relation_rows import Rows
-from dsdb.sql.pg_catalog.postgres.shown import Shown
+from collections.abc import Iterable
+
+from dsdb.sql.catalog.object_ids import object_oid, role_oid, type_oid
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows
+from dsdb.sql.session.state.session_state import IDENTITY_SETTINGS
+from dsdb.sql.session.state.setting_kinds import CONSTANTS, SETTINGS, SPELLINGS
+from dsdb.sql.session.state.setting_values import SUPERUSER_SETTINGS, Settings
 
 
-def cursor_rows(shown: Shown) -> Rows:
+def setting_rows(shown: CatalogView) -> Rows:
+    """Yield pg_settings.  As in PostgreSQL, it lacks the session's role and the users' own settings."""
+    session = shown.execution.session
+    for name, kind in sorted(SETTINGS.items()):
+        if name in IDENTITY_SETTINGS:
+            continue
+        least, most = kind.bounds if kind.type in ("integer", "real") else (None, None)
+        value = session.setting(name, has_unit=False)
+        first = value if name in CONSTANTS else session.defaults[name]
+        if name in CONSTANTS and least is not None:
+            least = most = value
+        yield {
+            "name": SPELLINGS.get(name, name),
+            "setting": value,
+            "unit": kind.unit,
+            "short_desc": kind.description,
+            "context": "internal" if kind.is_fixed else "superuser" if name in SUPERUSER_SETTINGS else "user",
+            "vartype": kind.type,
+            "source": session.sources.get(name, "default") if session.settings.get(name, first) == first else "session",
+            "min_val": least,
+            "max_val": most,
+            "enumvals": kind.words or None,
+            "boot_val": kind.default,
+            "reset_val": Settings(session.defaults).default_level if name == "default_transaction_isolation" else first,
+            "sourcefile": None,
+            "sourceline": None,
+            "pending_restart": False,
+        }
+
+
+def stored_setting_rows(shown: CatalogView) -> Rows:
+    """Yield pg_db_role_setting.  The oid 0 stands for all databases, or all roles."""
+    databases, roles = shown.catalog.databases(), shown.catalog.roles()
+    found = [(object_oid(database.database_id), 0, database.settings) for database in databases]
+    for role in roles:
+        found.append((0, role_oid(role.role_id), role.settings))
+        found += [(object_oid(each.database_id), role_oid(role.role_id), role.settings_in(each.database_id)) for each in databases]
+    for database, role_number, settings in found:
+        if settings:
+            row: Fields = {"setdatabase": database, "setrole": role_number, "setconfig": setting_texts(settings)}
+            yield row
+
+
+def setting_texts(settings: Iterable[tuple[str, str]]) -> tuple[str, ...] | None:
+    """Return stored settings as `name=value`; None if there are none."""
+    return tuple([f"{SPELLINGS.get(name, name)}={value}" for name, value in settings]) or None
+
+
+def cursor_rows(shown: CatalogView) -> Rows:
     """Yield pg_cursors."""
     for name, cursor in shown.execution.session.cursors.named():
         kind = {"is_holdable": cursor.is_held, "is_binary": cursor.is_binary, "is_scrollable": cursor.is_scrollable is not False}
         yield {"name": name, "statement": cursor.statement, **kind}
 
 
-def prepared_statement_rows(shown: Shown) -> Rows:
+def prepared_statement_rows(shown: CatalogView) -> Rows:
     """Yield pg_prepared_statements: those of PREPARE, and the named ones of the protocol."""
     for name, prepared in shown.execution.session.prepared.items():
         yield {"name": name, "statement": prepared.statement.text, "parameter_types": tuple(map(type_oid, prepared.types))}

@@ -12,53 +12,47 @@ from functools import cache, partial
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, TABLE_OID
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows, Wanted
 from dsdb.sql.pg_catalog.postgres import (
     activity_rows,
-    aggregate_rows,
-    built_in_rows,
     comment_rows,
     counter_rows,
     dependency_rows,
-    extension_rows,
-    listed_rows,
-    operator_families,
-    policy_rows,
+    operator_rows,
     publication_rows,
     relation_rows,
+    relation_view_rows,
     role_rows,
     routine_rows,
     search_rows,
     server_rows,
     session_rows,
-    setting_rows,
-    statistic_rows,
+    statistics_rows,
     subscription_rows,
     trigger_rows,
     type_rows,
 )
 from dsdb.sql.pg_catalog.postgres.partition_rows import inheritance_rows, partitioned_table_rows
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
-from dsdb.sql.pg_catalog.postgres.shown import Shown, Wanted
-from dsdb.sql.pg_catalog.postgres.sizes import relation_blocks
+from dsdb.sql.pg_catalog.postgres.statistics_rows import relation_blocks
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
 
-_TABLES: Mapping[str, Callable[[Shown], Rows]] = {
-    "pg_aggregate": aggregate_rows.aggregate_rows,
+_TABLES: Mapping[str, Callable[[CatalogView], Rows]] = {
+    "pg_aggregate": operator_rows.aggregate_rows,
     "pg_am": server_rows.access_method_rows,
-    "pg_amop": operator_families.member_rows,
+    "pg_amop": operator_rows.member_rows,
     "pg_attrdef": relation_rows.default_rows,
     "pg_attribute": relation_rows.attribute_rows,
     "pg_auth_members": role_rows.group_rows,
     "pg_authid": role_rows.identity_rows,
-    "pg_available_extension_versions": extension_rows.available_extension_rows,
-    "pg_available_extensions": extension_rows.available_extension_rows,
+    "pg_available_extension_versions": server_rows.available_extension_rows,
+    "pg_available_extensions": server_rows.available_extension_rows,
     "pg_cast": type_rows.cast_rows,
     "pg_range": type_rows.range_rows,
     "pg_class": relation_rows.class_rows,
     "pg_collation": server_rows.collation_rows,
-    "pg_config": built_in_rows.build_rows,
+    "pg_config": server_rows.build_rows,
     "pg_constraint": relation_rows.constraint_rows,
     "pg_cursors": session_rows.cursor_rows,
     "pg_database": server_rows.database_rows,
@@ -66,22 +60,22 @@ _TABLES: Mapping[str, Callable[[Shown], Rows]] = {
     "pg_depend": dependency_rows.dependency_rows,
     "pg_description": comment_rows.description_rows,
     "pg_enum": type_rows.enum_rows,
-    "pg_extension": extension_rows.extension_rows,
-    "pg_get_keywords": built_in_rows.keyword_rows,
+    "pg_extension": server_rows.extension_rows,
+    "pg_get_keywords": server_rows.keyword_rows,
     "pg_group": role_rows.group_list_rows,
     "pg_index": relation_rows.index_rows,
-    "pg_indexes": listed_rows.index_rows,
+    "pg_indexes": relation_view_rows.index_rows,
     "pg_inherits": inheritance_rows,
     "pg_init_privs": server_rows.initial_privilege_rows,
     "pg_language": routine_rows.language_rows,
-    "pg_matviews": listed_rows.materialized_view_rows,
+    "pg_matviews": relation_view_rows.materialized_view_rows,
     "pg_namespace": server_rows.namespace_rows,
-    "pg_opclass": type_rows.operator_class_rows,
-    "pg_operator": aggregate_rows.operator_rows,
-    "pg_opfamily": operator_families.family_rows,
+    "pg_opclass": operator_rows.operator_class_rows,
+    "pg_operator": operator_rows.operator_rows,
+    "pg_opfamily": operator_rows.family_rows,
     "pg_partitioned_table": partitioned_table_rows,
-    "pg_policies": policy_rows.listed_policy_rows,
-    "pg_policy": policy_rows.policy_rows,
+    "pg_policies": role_rows.listed_policy_rows,
+    "pg_policy": role_rows.policy_rows,
     "pg_prepared_statements": session_rows.prepared_statement_rows,
     "pg_proc": routine_rows.function_rows,
     "pg_publication": publication_rows.publication_rows,
@@ -91,16 +85,16 @@ _TABLES: Mapping[str, Callable[[Shown], Rows]] = {
     "pg_rewrite": dependency_rows.rule_rows,
     "pg_roles": role_rows.role_rows,
     "pg_sequence": relation_rows.sequence_rows,
-    "pg_db_role_setting": setting_rows.stored_setting_rows,
-    "pg_settings": setting_rows.setting_rows,
+    "pg_db_role_setting": session_rows.stored_setting_rows,
+    "pg_settings": session_rows.setting_rows,
     "pg_shadow": role_rows.shadow_rows,
     "pg_shdepend": dependency_rows.role_dependency_rows,
     "pg_shdescription": comment_rows.shared_description_rows,
-    "pg_statistic": statistic_rows.statistic_rows,
-    "pg_stats": listed_rows.column_statistics_rows,
-    "pg_tables": listed_rows.table_rows,
+    "pg_statistic": statistics_rows.statistic_rows,
+    "pg_stats": statistics_rows.column_statistics_rows,
+    "pg_tables": relation_view_rows.table_rows,
     "pg_tablespace": server_rows.tablespace_rows,
-    "pg_timezone_abbrevs": built_in_rows.zone_abbreviation_rows,
+    "pg_timezone_abbrevs": server_rows.zone_abbreviation_rows,
     "pg_trigger": trigger_rows.trigger_rows,
     "pg_ts_config": search_rows.configuration_rows,
     "pg_ts_config_map": search_rows.mapping_rows,
@@ -109,13 +103,13 @@ _TABLES: Mapping[str, Callable[[Shown], Rows]] = {
     "pg_ts_template": search_rows.template_rows,
     "pg_type": type_rows.type_rows,
     "pg_user": role_rows.user_rows,
-    "pg_views": listed_rows.view_rows,
+    "pg_views": relation_view_rows.view_rows,
 }
 """The tables whose rows follow from the catalogue and the session."""
-_FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]] = {
+_FETCHED_TABLES: Mapping[str, Callable[[CatalogView, Wanted], Awaitable[list[Fields]]]] = {
     "pg_locks": activity_rows.lock_rows,
     "pg_replication_slots": publication_rows.slot_rows,
-    "pg_sequences": listed_rows.sequence_rows,
+    "pg_sequences": relation_view_rows.sequence_rows,
     "pg_stat_activity": activity_rows.activity_rows,
     "pg_stat_gssapi": activity_rows.kerberos_rows,
     "pg_stat_replication": publication_rows.sender_rows,
@@ -126,8 +120,8 @@ _FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]
     **subscription_rows.SUBSCRIPTION_VIEWS,
 }
 """The tables whose rows need other nodes or files.  Tables in neither list are empty."""
-_LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[Shown, int], Datum]]] = {
-    "pg_class": {"reltuples": relation_rows.estimated_rows, "relpages": relation_blocks}
+_LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[CatalogView, int], Datum]]] = {
+    "pg_class": {"reltuples": statistics_rows.estimated_rows, "relpages": relation_blocks}
 }
 """The columns of kept rows that show the moment.  Each function gets the oid of a row, and returns None to leave the kept value."""
 _VIEWS_FROM = 12_000
@@ -139,17 +133,17 @@ def is_fetched(table: TableDescriptor) -> bool:
     return table.name in _FETCHED_TABLES
 
 
-async def fetched_rows(shown: Shown, table: TableDescriptor, wanted: Wanted) -> list[Row]:
+async def fetched_rows(shown: CatalogView, table: TableDescriptor, wanted: Wanted) -> list[Row]:
     """Return the rows of such a table.  Raises PortError."""
     return list(_as_rows(table.name, await _FETCHED_TABLES[table.name](shown, wanted)))
 
 
-def catalog_rows(table: TableDescriptor) -> Callable[[Shown], Iterator[Row]]:
+def catalog_rows(table: TableDescriptor) -> Callable[[CatalogView], Iterator[Row]]:
     """Return the function that makes the rows of any other table."""
     return partial(_produced, table.name)
 
 
-def with_live_columns(shown: Shown, table: TableDescriptor, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
+def with_live_columns(shown: CatalogView, table: TableDescriptor, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
     """Return kept rows with the present values in the columns at some positions."""
     for name, value_of in _LIVE_COLUMNS[table.name].items() if table.name in _LIVE_COLUMNS else ():
         names: Sequence[str] = _columns(table.name)[0]
@@ -159,7 +153,7 @@ def with_live_columns(shown: Shown, table: TableDescriptor, rows: Sequence[Row],
     return rows
 
 
-def _produced(name: str, shown: Shown) -> Iterator[Row]:
+def _produced(name: str, shown: CatalogView) -> Iterator[Row]:
     return _as_rows(name, _TABLES.get(name, server_rows.no_rows)(shown))
 
 

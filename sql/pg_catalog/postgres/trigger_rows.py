@@ -1,20 +1,20 @@
 """Rows of pg_trigger, those of constraint triggers in pg_constraint, and the definitions of both."""
 
 from dsdb.sql.bind.definitions.inherited_parts import row_triggers
-from dsdb.sql.bind.definitions.showing.trigger_text import timing_text, trigger_text
+from dsdb.sql.bind.definitions.showing.constraint_text import timing_text
 from dsdb.sql.catalog.code.triggers import BEFORE, BUILT_IN_FUNCTIONS, INSTEAD_OF, TRUNCATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, table_ids_of_trigger, trigger_oid
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.ddl.tables.triggers import trigger_text
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Rows, attribute_numbers
 from dsdb.sql.pg_catalog.postgres.partition_rows import parent_of
-from dsdb.sql.pg_catalog.postgres.relation_rows import Rows
-from dsdb.sql.pg_catalog.postgres.shown import Shown, attribute_numbers
 
 _TYPE_BITS = {BEFORE: 2, INSERT: 4, DELETE: 8, UPDATE: 16, TRUNCATE: 32, INSTEAD_OF: 64}
 """As in pg_trigger.tgtype, where 1 means FOR EACH ROW."""
 
 
-def trigger_rows(shown: Shown) -> Rows:
+def trigger_rows(shown: CatalogView) -> Rows:
     """Yield pg_trigger."""
     for table in shown.tables():
         for trigger in table.triggers:
@@ -41,19 +41,19 @@ def trigger_rows(shown: Shown) -> Rows:
             }
 
 
-def trigger_definition(shown: Shown, oid: int, is_pretty: bool = False) -> str | None:
+def trigger_definition(shown: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
     """Return what pg_get_triggerdef does."""
     found = find_trigger(shown, oid)
     return None if found is None else trigger_text(*found, shown.display(is_pretty=is_pretty))
 
 
-def constraint_definition(shown: Shown, oid: int) -> str | None:
+def constraint_definition(shown: CatalogView, oid: int) -> str | None:
     """Return what pg_get_constraintdef does for a constraint trigger; None if the oid is that of none."""
     found = find_trigger(shown, oid)
     return f"TRIGGER{timing_text(found[1])}" if found is not None and found[1].is_constraint else None
 
 
-def find_trigger(shown: Shown, oid: int) -> tuple[TableDescriptor, TriggerDescriptor] | None:
+def find_trigger(shown: CatalogView, oid: int) -> tuple[TableDescriptor, TriggerDescriptor] | None:
     """Find a trigger of the session's database by its oid."""
     for table in filter(None, map(shown.catalog.table_by_id, table_ids_of_trigger(oid))):
         for trigger in table.triggers if table.database_id == shown.database.database_id else ():

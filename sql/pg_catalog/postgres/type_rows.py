@@ -1,30 +1,50 @@
-"""Rows of the tables about types: pg_type, pg_enum, pg_range, pg_cast and pg_opclass."""
+"""Rows of the tables about types: pg_type, pg_enum, pg_range and pg_cast, and those of domains in pg_constraint."""
 
+from collections.abc import Iterator
+
+from dsdb.sql.bind.definitions.domains import check_text
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_oid
-from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
-from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, ordering_class
+from dsdb.sql.catalog.object_ids import (
+    ROOT_OID,
+    collation_oid,
+    domain_check_oids,
+    label_oid,
+    object_oid,
+    role_oid,
+    schema_oid,
+    table_ids_of_part,
+    type_oid,
+)
+from dsdb.sql.catalog.options.operator_classes import ordering_class
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS, INFORMATION_SCHEMA
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES, ROW_TYPES
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
-from dsdb.sql.ddl.objects.composites import Composite
-from dsdb.sql.ddl.objects.domains import Domain
-from dsdb.sql.ddl.objects.range_types import RangeType
-from dsdb.sql.ddl.objects.user_types import Enum
+from dsdb.sql.ddl.types.composites import Composite
+from dsdb.sql.ddl.types.domains import Domain
+from dsdb.sql.ddl.types.enums import Enum
+from dsdb.sql.ddl.types.ranges import RangeType
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
+from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows, composites
 from dsdb.sql.pg_catalog.postgres.access_lists import object_list
-from dsdb.sql.pg_catalog.postgres.composite_rows import composites
-from dsdb.sql.pg_catalog.postgres.domain_rows import base_fields, domain_fields, domains
-from dsdb.sql.pg_catalog.postgres.operator_families import FAMILY_OIDS, family_name
-from dsdb.sql.pg_catalog.postgres.relation_rows import Fields, Rows
-from dsdb.sql.pg_catalog.postgres.shown import SCHEMA_OIDS, Shown
 from dsdb.sql.text.names import array_name
 from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES, family_of
 from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
-from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, EXTENSION_OF_TYPE, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
+from dsdb.sql.types.type_ids import (
+    ENTRIES,
+    ENUM_FUNCTIONS,
+    EXTENSION_OF_TYPE,
+    TYPE_ENTRIES,
+    TYPE_IDS,
+    TypeEntry,
+    array_entry,
+    entry_of,
+    type_modifier,
+)
+from dsdb.storage.datum import Datum
 
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _CASTS_FROM = 13_100
@@ -33,9 +53,11 @@ _ELEMENTS = {"int2vector": TypeName.SMALLINT, "oidvector": TypeName.OID, "name":
 _ENUM: Fields = {"typtype": "e", "typcategory": "E", **dict(zip(("typinput", "typoutput", "typreceive", "typsend"), ENUM_FUNCTIONS))}
 """What pg_type says of each enum type, where it differs from anyenum."""
 _CONTEXTS = {CastContext.IMPLICIT: "i", CastContext.ASSIGNMENT: "a", CastContext.EXPLICIT: "e"}
+_READER, _RECEIVER = 2_597, 2_598
+"""Oids of the functions domain_in and domain_recv."""
 
 
-def type_rows(shown: Shown) -> Rows:
+def type_rows(shown: CatalogView) -> Rows:
     """Yield pg_type."""
     yield from _row_types(shown)
     if not shown.has_others:
@@ -60,7 +82,7 @@ def type_rows(shown: Shown) -> Rows:
             yield _type(array_entry(entry)) | place | {"typelem": entry.oid}
 
 
-def _row_types(shown: Shown) -> Rows:
+def _row_types(shown: CatalogView) -> Rows:
     """Yield the composite types and the row types of tables and views, with their arrays."""
     holders: list[TableDescriptor | CompositeDescriptor] = [table for table in shown.tables() if not is_virtual(table)]
     row: Fields = _type(entry_of(RECORD)) | {"typtype": "c", "typcategory": "C"}
@@ -84,7 +106,7 @@ def _own_types() -> Rows:
         yield row | {"oid": oid, "typname": table.name, "typnamespace": SCHEMA_OIDS[OWN_TYPE_NAMES[oid][0]], "typrelid": table.table_id}
 
 
-def _domain_types(shown: Shown) -> Rows:
+def _domain_types(shown: CatalogView) -> Rows:
     """Yield the domains, with their arrays."""
     for domain in domains(shown):
         type_, base = domain.defined_type, domain.defined_type.base
@@ -99,11 +121,11 @@ def _domain_types(shown: Shown) -> Rows:
         yield _type(array_entry(entry_of(base))) | place | own
 
 
-def _user_ranges(shown: Shown) -> list[RangeTypeDescriptor]:
+def _user_ranges(shown: CatalogView) -> list[RangeTypeDescriptor]:
     return [each for each in shown.catalog.members(shown.database.database_id) if isinstance(each, RangeTypeDescriptor)]
 
 
-def _range_types(shown: Shown) -> Rows:
+def _range_types(shown: CatalogView) -> Rows:
     """Yield users' ranges and multiranges, with their arrays."""
     for held in _user_ranges(shown):
         oid, array = type_oid(held.defined_type), type_oid(array_of(held.defined_type))
@@ -139,7 +161,7 @@ def _type(entry: TypeEntry) -> Fields:
     }
 
 
-def enum_rows(shown: Shown) -> Rows:
+def enum_rows(shown: CatalogView) -> Rows:
     """Yield pg_enum: the labels of enum types."""
     for labels in shown.database.types:
         for place, label in enumerate(labels.labels, start=1):
@@ -147,7 +169,7 @@ def enum_rows(shown: Shown) -> Rows:
             yield {**oids, "enumsortorder": float(place), "enumlabel": label}
 
 
-def range_rows(shown: Shown) -> Rows:
+def range_rows(shown: CatalogView) -> Rows:
     """Yield pg_range.  No range has functions of its own."""
     for family in (*RANGE_FAMILIES, *[family_of(each.defined_type) for each in _user_ranges(shown) if not each.is_multirange]):
         ordering = ordering_class(family.subtype)
@@ -160,7 +182,7 @@ def range_rows(shown: Shown) -> Rows:
         }
 
 
-def cast_rows(_: Shown) -> Rows:
+def cast_rows(_: CatalogView) -> Rows:
     """Yield pg_cast.  As in PostgreSQL, it leaves out the casts from and to text, which all types have."""
     types = [SqlType(name) for name, each in sorted(DEFINITIONS.items()) if each.entry.category not in "APX"]
     pairs = [(source, target) for source in types for target in types if source != target and source.is_text == target.is_text]
@@ -170,9 +192,60 @@ def cast_rows(_: Shown) -> Rows:
         yield how | {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target)}
 
 
-def operator_class_rows(_: Shown) -> Rows:
-    """Yield pg_opclass."""
-    for found in OPERATOR_CLASSES.values():
-        place: Fields = {"opcmethod": ACCESS_METHODS[found.method].oid, "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
-        place["opcfamily"] = FAMILY_OIDS[found.method, family_name(found)]
-        yield place | {"oid": found.oid, "opcname": found.name, "opcintype": found.type_oid, "opcdefault": found.is_default}
+def domains(shown: CatalogView) -> list[DomainDescriptor]:
+    """List the domains of the database."""
+    return [each for each in shown.catalog.members(shown.database.database_id) if isinstance(each, DomainDescriptor)]
+
+
+def domain_fields(shown: CatalogView, domain: DomainDescriptor) -> dict[str, Datum]:
+    """Return the columns of pg_type in which a domain differs from its base."""
+    base = domain.base
+    default = None if domain.default is None else shown.display().of_domain(domain.default, base)
+    own: dict[str, Datum] = {"typnotnull": domain.is_required, "typdefault": default, "typdefaultbin": default}
+    return base_fields(base) | own
+
+
+def base_fields(base: SqlType) -> dict[str, Datum]:
+    """Return those of them that follow from the base."""
+    return {
+        "typtype": "d",
+        "typispreferred": False,
+        "typinput": _READER,
+        "typreceive": _RECEIVER,
+        "typbasetype": type_oid(base),
+        "typtypmod": type_modifier(base),
+        "typndims": int(base.is_array and base.domain is None),
+        "typcollation": collation_oid(base),
+    }
+
+
+def domain_constraint_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
+    """Yield the rows of pg_constraint."""
+    for domain in domains(shown):
+        for oid, check in domain_check_oids(domain):
+            yield {
+                "oid": oid,
+                "conname": check.name,
+                "connamespace": schema_oid(domain.schema_id),
+                "contype": "c",
+                "contypid": type_oid(domain.defined_type),
+                "conrelid": 0,
+                "convalidated": check.is_valid,
+                "conislocal": True,
+                "conbin": shown.display().of_domain(check.expression, domain.base),
+                **dict.fromkeys(("confupdtype", "confdeltype", "confmatchtype"), " "),
+            }
+
+
+def domain_check(shown: CatalogView, oid: int) -> tuple[DomainDescriptor, DomainCheck] | None:
+    """Find the constraint with an oid."""
+    for domain in map(shown.catalog.member, table_ids_of_part(oid)):
+        if isinstance(domain, DomainDescriptor) and (check := dict(domain_check_oids(domain)).get(oid)) is not None:
+            return domain, check
+    return None
+
+
+def domain_check_definition(shown: CatalogView, oid: int, *, is_pretty: bool) -> str | None:
+    """Return pg_get_constraintdef() of a domain's constraint; None for another oid."""
+    found = domain_check(shown, oid)
+    return None if found is None else check_text(*found, shown.display(is_pretty=is_pretty))

@@ -38,7 +38,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
-from dsdb.sql.pg_catalog.postgres.reader import StatementReader
+from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transactions import Isolation, RowLockedError, StatementRetryError
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import are_heavy, is_statement_heavy, mark_statement

@@ -4,7 +4,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import SerializationError, SqlError
 from dsdb.sql.passwords.hiding import without_passwords
-from dsdb.sql.pg_catalog.hidden_values import may_watch
+from dsdb.sql.pg_catalog.redaction import may_watch
 from dsdb.sql.ports.transactions import CommitDisturbedError, PortError, TransactionRetryError
 from dsdb.sql.session.context.port_failures import RETRY_HINT, FencedTableError, to_sql_error
 from dsdb.sql.session.context.services import Services

@@ -1,0 +1,83 @@
+"""ANALYZE, VACUUM and CHECKPOINT.
+
+ANALYZE collects statistics of tables now.  VACUUM does nothing else, because nodes remove old versions of rows by themselves.  CHECKPOINT
+only checks the user's right, because a commit returns when most replicas have its writes on disk.
+
+Not here: how statistics are collected (`dsdb.sql.statistics`), and shown (`dsdb.sql.pg_catalog.system.statistics`).
+"""
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.predefined_roles import CHECKPOINT
+from dsdb.sql.errors import InsufficientPrivilegeError, UndefinedColumnError
+from dsdb.sql.parse.admin.analyze import AnalyzeStatement
+from dsdb.sql.ports.counters import Command, Progress
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Notice, Result
+
+_NOTHING_TO_DO = Notice("VACUUM has nothing to do: old versions of rows are removed in the background")
+
+
+class AnalyzePlan:
+    """A planned ANALYZE or VACUUM.  It reads committed rows only, and takes no part in a transaction."""
+
+    is_writing = False
+    is_reading = False
+
+    def __init__(self, statement: AnalyzeStatement, binder: StatementBinder) -> None:
+        self._statement = statement
+        self._tables: list[tuple[TableDescriptor, frozenset[int]]] = []
+        """Tables, with the ids of the columns whose distinct values are counted."""
+        self._skipped: list[Notice] = []
+        for name, columns in statement.tables:
+            table = find_table(name, binder.catalog, binder.session)
+            if not binder.access.owns(table.owner_id):
+                verb = "vacuum" if statement.is_vacuum else "analyze"
+                self._skipped.append(Notice(f'skipping "{table.name}" --- only its owner can {verb} it', "01000", "WARNING"))
+                continue
+            for each in binder.catalog.family(table.table_id):
+                self._tables.append((each, frozenset(_column(each, column).column_id for column in columns) or _all_columns(each)))
+        if not statement.tables:
+            owned = [table for table in binder.catalog.tables(binder.database.database_id) if binder.access.owns(table.owner_id)]
+            self._tables = [(table, _all_columns(table)) for table in owned]
+
+    async def run(self, execution: Execution) -> Result:
+        """Collect the statistics, one table after the other."""
+        tag = "VACUUM" if self._statement.is_vacuum else "ANALYZE"
+        if not self._statement.collects:
+            return Result(tag, row_count=None, notices=(*self._skipped, _NOTHING_TO_DO))
+        # This may take long, and must not delay schema changes.
+        execution.release_catalog()
+        statistics, counters = execution.services.statistics, execution.services.cluster.counters
+        for table, counted in [pair for pair in self._tables if pair[0].partition_key is None]:
+            # A temporary table gets none, and a new one gets them in the background once it is committed.
+            with counters.showing(Progress(Command.ANALYZE, execution.session.database, table.table_id, phase="acquiring sample rows")):
+                await statistics.analyze(table, counted)
+            if (made := statistics.peek(table)) is not None:
+                counts = counters.of_table(table.table_id, table.database_id)
+                counts.analyzes, counts.analyzed_us = counts.analyzes + 1, made.made_us
+        return Result(tag, row_count=None, notices=tuple(self._skipped))
+
+
+def _all_columns(table: TableDescriptor) -> frozenset[int]:
+    return frozenset(column.column_id for column in table.columns)
+
+
+def _column(table: TableDescriptor, name: str) -> ColumnDescriptor:
+    column = table.column(name)
+    if column is None or column.hidden:
+        raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
+    return column
+
+
+class CheckpointPlan:
+    """A planned CHECKPOINT."""
+
+    is_writing = is_reading = False
+
+    async def run(self, execution: Execution) -> Result:
+        """Check that the user may run it."""
+        if not execution.access.has_role(CHECKPOINT):
+            raise InsufficientPrivilegeError("must be superuser or have privileges of pg_checkpoint to do CHECKPOINT")
+        return Result("CHECKPOINT")

@@ -1,0 +1,207 @@
+"""The plan of a schema change without work on rows.  It edits the catalogue in its own transaction, or the open transaction's draft.
+
+Invariants:
+- It returns when every node uses the new version (`dsdb.sql.catalog.leases`), or leaves that to COMMIT.  So the next statement sees the
+  change at any node.
+- The transaction that takes a name checks that it is free.
+- A statement waits for the unfinished change of a table that it needs.  Outside a transaction block, DROP and TRUNCATE end that change
+  instead.  In a block they wait too, because the change would go on until COMMIT.
+
+Not here: changes of one table that take several steps (`dsdb.sql.ddl.tables.table_change`).
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import TypeAlias, TypeVar
+
+import msgspec
+import trio
+
+from dsdb.sql.bind.context.effects import must_be_alone
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.compatibility import can_coexist
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.draft import NotAtOnceError
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.catalog.temporary import has_temporary
+from dsdb.sql.ddl.core.checks import checked
+from dsdb.sql.ddl.core.lock_holders import wait_for_holders
+from dsdb.sql.ddl.core.locks import add_to_draft, commit_change
+from dsdb.sql.errors import LockNotAvailableError, SqlError
+from dsdb.sql.ports.transactions import DeadlineExceededError
+from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.locks.lock_rows import table_lock
+from dsdb.sql.session.state.result import Notice, Result
+
+T = TypeVar("T")
+Edit: TypeAlias = Callable[[CatalogEditor], Awaitable[tuple[Notice, ...]]]
+"""Changes the catalogue, and returns notices."""
+WAIT_S = 60.0
+"""How long a statement waits, unless lock_timeout is set."""
+_POLL_S = 0.01
+_POLLS = 50
+"""Checks of the local catalogue, before the node renews its lease to look again."""
+
+
+class DdlPlan:
+    """A planned schema change."""
+
+    is_writing = False
+    is_reading = False
+
+    def __init__(self, tag: str, edit: Callable[[Execution], Edit]) -> None:
+        self._tag = tag
+        self._edit = edit
+
+    async def run(self, execution: Execution) -> Result:
+        """Change the catalogue, or the open transaction's draft of it."""
+        catalogs = execution.services.catalogs
+        if not execution.is_in_block and execution.catalog.temporary_schema_id is not None and not must_be_alone(self._tag):
+            await self._check_is_shared(execution)
+        edit = self._edit(execution)
+        if execution.is_in_block:
+            editor = CatalogEditor(execution.catalog, catalogs.take_id)
+            notices = await checked(edit, execution.session)(editor)
+            busy = busy_table(editor)
+            if busy is not None:
+                await wait_idle(busy, execution)
+            await add_to_draft(editor, execution)
+        else:
+            notices = await commit_change(edit, execution, execution.session.note_commit)
+        return Result(self._tag, notices=notices)
+
+    async def _check_is_shared(self, execution: Execution) -> None:
+        """Raise BlockNeededError if the statement may be about temporary objects, which only the draft of a transaction has.
+
+        DROP and TRUNCATE of other objects stay outside a block, because only there they end an unfinished change without waiting for it.
+        """
+        if not self._tag.startswith(("DROP", "TRUNCATE")):
+            raise BlockNeededError
+        trial = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        await self._edit(execution)(trial)
+        if has_temporary(trial.changes, execution.catalog):
+            raise BlockNeededError
+
+
+def check_is_online(editor: CatalogEditor, execution: Execution) -> None:
+    """Raise BlockNeededError if other statements could not go on using a table that an editor changes, or another change is under way."""
+    for old, new in () if execution.is_in_block else editor.changes.values():
+        if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor):
+            is_only_listed = msgspec.structs.replace(old, version=new.version, referenced_by=new.referenced_by) == new
+            if not is_only_listed and (old.pending or not can_coexist(old, new)):
+                raise BlockNeededError
+
+
+def need_block(execution: Execution) -> None:
+    """Raise BlockNeededError or NotAtOnceError unless a statement runs in a transaction that may take locks and any time."""
+    if not execution.is_in_block:
+        raise BlockNeededError
+    if execution.exclusion is not None:
+        raise NotAtOnceError
+
+
+async def edit_draft(edit: Callable[[CatalogEditor], None], execution: Execution) -> None:
+    """Add a change that needs no work on rows to the transaction's draft."""
+
+    async def awaited(editor: CatalogEditor) -> tuple[Notice, ...]:
+        edit(editor)
+        return ()
+
+    await DdlPlan("", lambda _: awaited).run(execution)
+
+
+class BusyTableError(Exception):
+    """Another statement is changing a table that this one needs."""
+
+    def __init__(self, table: TableDescriptor) -> None:
+        super().__init__(table.name)
+        self.table = table
+
+
+class _Watched(Catalog):
+    """A catalogue that notes whether someone asks for a table with an unfinished change, or for one of its indexes."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self.__dict__.update(catalog.__dict__)
+        self.busy: TableDescriptor | None = None
+
+    def table(self, database_id: int, name: str) -> TableDescriptor | None:
+        """Return a table by its exact name."""
+        found = super().table(database_id, name)
+        if found is not None and found.pending:
+            self.busy = found
+        return found
+
+    def index(self, schema_id: int, name: str) -> tuple[TableDescriptor, IndexDescriptor] | None:
+        """Return an index by its exact name, with its table."""
+        found = super().index(schema_id, name)
+        if found is not None and found[0].pending:
+            self.busy = found[0]
+        return found
+
+
+async def edit_idle(edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor) -> T:
+    """Call a function that edits tables.  Raises BusyTableError if it has looked at one with an unfinished change."""
+    catalog = editor.catalog
+    seen = editor.catalog = _Watched(catalog)
+    try:
+        found = await edit(editor)
+    except SqlError as error:
+        # It may be wrong: for instance, a column that is being added exists, but is hidden.
+        if seen.busy is not None:
+            raise BusyTableError(seen.busy) from error
+        raise
+    finally:
+        editor.catalog = catalog
+    busy = seen.busy or busy_table(editor)
+    if busy is not None:
+        raise BusyTableError(busy)
+    return found
+
+
+def busy_table(editor: CatalogEditor) -> TableDescriptor | None:
+    """Return a table with an unfinished change that an editor changes; None if there is none."""
+    return next((old for old, _ in editor.changes.values() if isinstance(old, TableDescriptor) and old.pending), None)
+
+
+async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
+    """Wait, within a block, until no other change of a table is unfinished.
+
+    Raises LockNotAvailableError; DeadlineExceededError after a wait, because the transaction uses an older version of the table.
+    """
+    if table.pending and execution.exclusion is not None:
+        raise NotAtOnceError
+    if table.pending:
+        execution.release_catalog()  # otherwise the change would wait for this statement
+        give_up_at = deadline_of(execution)
+        if execution.session.settings.is_postgres_mode:
+            # The change may be waiting for this transaction, and the search for deadlocks sees only this kind of wait.
+            await wait_for_holders([table_lock(table, LockMode.SHARE_UPDATE_EXCLUSIVE)], execution, lambda held: (held.transaction,))
+        await wait_for_change(table, execution, give_up_at)
+        raise DeadlineExceededError(f'table "{table.name}" was changed meanwhile')
+
+
+def deadline_of(execution: Execution) -> float:
+    """Return when a statement that begins to wait now gives up."""
+    return trio.current_time() + (execution.session.lock_timeout_ms / 1000 or WAIT_S)
+
+
+async def wait_for_change(table: TableDescriptor, execution: Execution, give_up_at: float) -> None:
+    """Wait until the unfinished change of a table has ended.  Raises LockNotAvailableError."""
+    catalogs, polls = execution.services.catalogs, 0
+    while True:
+        catalog = await catalogs.acquire()
+        catalogs.release(catalog)
+        found = catalog.table_by_id(table.table_id)
+        if found is None or table.pending[0].job_id not in [pending.job_id for pending in found.pending]:
+            return
+        if trio.current_time() > give_up_at:
+            raise LockNotAvailableError(
+                f'canceling statement due to lock timeout: table "{table.name}" is being changed',
+                detail=f"Job {table.pending[0].job_id} runs: {table.pending[0].statement}",
+                hint="SHOW JOBS shows its progress, CANCEL JOB ends it.",
+            )
+        await trio.sleep(_POLL_S)
+        polls += 1
+        if polls % _POLLS == 0:
+            await catalogs.renew()

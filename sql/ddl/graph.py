@@ -1,0 +1,164 @@
+"""The list of all kinds of objects, and the dependencies between the objects of a database.
+
+Invariants:
+- The graph is derived from one version of the catalogue when a statement needs it.  It is never stored, so it cannot be out of date.
+"""
+
+from collections.abc import Callable, Iterator
+from functools import cached_property
+
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
+from dsdb.sql.ddl.collations import UserCollation
+from dsdb.sql.ddl.core.objects import NORMAL, CatalogObject, Place, check_schema_right
+from dsdb.sql.ddl.core.relation_index import RelationDescriptor, RelationIndex
+from dsdb.sql.ddl.databases import Database
+from dsdb.sql.ddl.extensions import InstalledExtension
+from dsdb.sql.ddl.publications import Publication, PublicationSchema, PublicationTable
+from dsdb.sql.ddl.routines.functions import Routine
+from dsdb.sql.ddl.routines.operators import Operator
+from dsdb.sql.ddl.schemas import PublicSchema, Schema
+from dsdb.sql.ddl.sequences import SequenceObject
+from dsdb.sql.ddl.tables.objects import Check, Column, Default, ForeignKey, Index, Table, TablePart, Ttl, ViewQuery, relation_object
+from dsdb.sql.ddl.tables.policies import Policy
+from dsdb.sql.ddl.tables.triggers import Trigger
+from dsdb.sql.ddl.text_search import Configuration
+from dsdb.sql.ddl.types.composites import Attribute, Composite
+from dsdb.sql.ddl.types.domains import Domain, DomainConstraint
+from dsdb.sql.ddl.types.enums import Enum
+from dsdb.sql.ddl.types.objects import UserType
+from dsdb.sql.ddl.types.ranges import RangeType
+from dsdb.sql.parse.object_names import ObjectName
+
+KINDS: tuple[type[CatalogObject], ...] = (
+    PublicSchema,
+    Schema,
+    InstalledExtension,
+    UserCollation,
+    Configuration,
+    Enum,
+    RangeType,
+    Composite,
+    Domain,
+    DomainConstraint,
+    Routine,
+    Operator,
+    Table,
+    SequenceObject,
+    Column,
+    Default,
+    Check,
+    ForeignKey,
+    Index,
+    ViewQuery,
+    Attribute,
+    Policy,
+    Trigger,
+    Ttl,
+    Publication,
+    PublicationSchema,
+    PublicationTable,
+)
+"""The kinds of objects in a database.  Dumps have them in this order, as far as dependencies allow."""
+_NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)
+_PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
+_OTHER_KINDS = tuple([kind for kind in KINDS if kind not in (Table, SequenceObject, *_PART_KINDS)])
+_NEEDS = RelationIndex()
+"""By the ids that relations and their parts need.  So a DROP does not look into the tables that it cannot reach."""
+
+
+class ObjectGraph:
+    """The objects of a database, and their dependencies."""
+
+    def __init__(self, place: Place) -> None:
+        self.place = place
+
+    def find(self, name: ObjectName) -> CatalogObject:
+        """Find the object that a statement names, in a schema that the user may use.  Raises SqlErrors."""
+        place, path = self.place, name.table or name.parts
+        self._check_usage(path)
+        if len(path) > 1 and path[-2] not in VIRTUAL_SCHEMAS:
+            place.names.schema(path[-2])
+        kinds = [kind for kind in _NAMED_KINDS if name.kind in kind.WORDS]
+        for extension in InstalledExtension.installed(place, self.objects) if InstalledExtension in kinds else ():
+            if extension.name == str(name):
+                return extension
+        for kind in kinds:
+            if (found := kind.find(name, place)) is not None:
+                return found
+        raise (kinds[0] if kinds else UserType).missing(name, place)
+
+    def find_any_relation(self, name: ObjectName) -> CatalogObject:
+        """Do the same for GRANT and COMMENT, in which TABLE stands for any relation, and which have other errors for relations."""
+        if name.kind not in ("TABLE", "SEQUENCE"):
+            return self.find(name)
+        self._check_usage(name.parts)
+        names = self.place.names
+        if name.kind == "SEQUENCE":
+            return SequenceObject(self.place, names.sequence(name.parts))
+        return relation_object(self.place, names.relation(name.parts) or names.table(name.parts))
+
+    def _check_usage(self, parts: tuple[str, ...]) -> None:
+        place = self.place
+        place.names.check_database(parts)
+        if len(parts) > 1:
+            check_schema_right(parts[-2], Right.USAGE, place, Access(place.catalog, place.session.current_user))
+
+    @cached_property
+    def objects(self) -> list[CatalogObject]:
+        """All objects, in the order of KINDS."""
+        return [each for kind in KINDS for each in kind.every(self.place)]
+
+    @cached_property
+    def by_id(self) -> dict[int, CatalogObject]:
+        """The objects that have ids."""
+        return {each.object_id: each for each in self.objects if each.object_id}
+
+    @cached_property
+    def _users(self) -> dict[int, list[tuple[CatalogObject, str]]]:
+        """The dependents of each id, except for relations and their parts."""
+        users: dict[int, list[tuple[CatalogObject, str]]] = {}
+        for each in [each for kind in _OTHER_KINDS for each in kind.every(self.place)]:
+            for need in each.needs():
+                users.setdefault(need.object_id, []).append((each, need.strength))
+        return users
+
+    @cached_property
+    def _relations_needing(self) -> Callable[[int], list[RelationDescriptor]]:
+        def needs(held: RelationDescriptor) -> list[int]:
+            return [need.object_id for part in self._with_parts(held) for need in part.needs()]
+
+        return _NEEDS.finder(self.place.catalog, self.place.database.database_id, needs)
+
+    def _with_parts(self, held: RelationDescriptor) -> list[CatalogObject]:
+        tables = [held] if isinstance(held, TableDescriptor) else []
+        parts = [kind(self.place, table, part) for table in tables for kind in _PART_KINDS for part in kind.parts_of(table)]
+        return [relation_object(self.place, held), *parts]
+
+    def _users_of(self, number: int) -> list[tuple[CatalogObject, str]]:
+        parts = [part for held in self._relations_needing(number) for part in self._with_parts(held)]
+        return [
+            *self._users.get(number, ()),
+            *[(part, need.strength) for part in parts for need in part.needs() if need.object_id == number],
+        ]
+
+    def _all(self) -> Iterator[CatalogObject]:
+        """Yield `objects`, which are listed only if the caller asks for the first."""
+        yield from self.objects
+
+    def dependents(self, needed: CatalogObject) -> list[tuple[CatalogObject, str]]:
+        """Return the objects that directly depend on one, oldest first, each with the strength."""
+        found = [(user.whole or user, strength) for user, strength in self._direct(needed)]
+        found = [pair for pair in found if pair[0].key != needed.key]
+        return sorted(found, key=lambda pair: pair[0].object_id or pair[0].stored_in[1])
+
+    def _direct(self, needed: CatalogObject) -> Iterator[tuple[CatalogObject, str]]:
+        if isinstance(needed, Column):
+            column = (needed.table.table_id, needed.held.column_id)
+            for user in {each.key: each for each, _ in self._users_of(column[0])}.values():
+                yield from ((user, need.strength) for need in user.needed_columns() if (need.object_id, need.column_id) == column)
+        elif needed.object_id:
+            yield from self._users_of(needed.object_id)
+            yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._all()))

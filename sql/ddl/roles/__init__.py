@@ -1,0 +1,1 @@
+"""Roles, their rights, and the objects that they own.  Start with `statements`."""

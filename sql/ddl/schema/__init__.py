@@ -1,1 +1,0 @@
-"""Changes of schemas, roles and rights.  Start with `ddl_plan`."""

@@ -1,1 +1,0 @@
-"""Changes tables: ALTER TABLE, ALTER INDEX, DROP INDEX, REINDEX, COMMENT ON.  Start with `actions`."""

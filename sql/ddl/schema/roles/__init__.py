@@ -1,1 +1,0 @@
-"""Runs the statements about roles, rights and policies."""

@@ -1,0 +1,95 @@
+"""The state of an ALTER TABLE between its actions."""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.row_layouts import with_columns
+from dsdb.sql.ddl.core.objects import DependencyGraph, GraphOf, place_of
+from dsdb.sql.errors import UndefinedColumnError
+from dsdb.sql.parse.trees import ParseTree
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.state.result import Notice
+
+
+class Alteration:
+    """A table that is being altered.  Each action replaces `table` by its next state.
+
+    first: the table before; editor: for changes of other objects; execution: has the values of now() and its relatives.
+    """
+
+    def __init__(
+        self, table: TableDescriptor, editor: CatalogEditor, execution: Execution, binder: StatementBinder, graph_of: GraphOf
+    ) -> None:
+        self.first = self.table = table
+        self.editor = editor
+        self.execution = execution
+        self.binder, self._graph_of = binder, graph_of
+        self.notices: list[Notice] = []
+        self.is_rewritten = False
+        """Whether all rows must be written again."""
+        self.converted: set[int] = set()
+        """Ids of columns that get another type and other stored values."""
+        self.values: dict[int, ParseTree] = {}
+        """Expressions over the columns of `first` that compute other values for older rows, by column id."""
+        self.added: dict[int, ColumnDescriptor] = {}
+        """New columns as they were defined, by id.  Older rows get this default, also if a later action sets another one."""
+        self.changes_access = False
+        """Whether `set_access` was called."""
+        self.reduced = table
+        """The table after the actions that drop something or change types, and before those that add something."""
+
+    def graph(self) -> DependencyGraph:
+        """Return the dependencies between the objects of the database, before the statement."""
+        return self._graph_of(place_of(self.editor.catalog, self.binder.session))
+
+    def column(self, name: str) -> ColumnDescriptor:
+        """Return a visible column.  Raises UndefinedColumnError."""
+        found = self.table.column(name)
+        if found is None or found.hidden:
+            raise UndefinedColumnError(f'column "{name}" of relation "{self.table.name}" does not exist')
+        return found
+
+    def replace_column(self, column: ColumnDescriptor, **changes: object) -> None:
+        """Change some fields of a column, and the layout of new rows if that needs one."""
+        self.replace_columns({column.column_id: msgspec.structs.replace(column, **changes)})
+
+    def replace_columns(self, changed: Mapping[int, ColumnDescriptor]) -> None:
+        """Replace columns, by id."""
+        self.table = with_columns(self.table, [changed.get(column.column_id, column) for column in self.table.columns])
+
+    def set_access(self, **changes: object) -> None:
+        """Change the owner, row security, triggers or auditing, also in the version that steps begin with: they take these from it."""
+        self.table, self.reduced = (msgspec.structs.replace(table, **changes) for table in (self.table, self.reduced))
+        self.changes_access = True
+
+    @property
+    def has_primary_key(self) -> bool:
+        """Whether the table has a primary key that is not hidden."""
+        return not any(self.table.column_by_id(part.column_id).hidden for part in self.table.primary.columns)
+
+    def other(self, table_id: int) -> TableDescriptor:
+        """Return a table of the catalogue with the statement's changes: this one, or another that it refers to."""
+        if table_id == self.table.table_id:
+            return self.table
+        _, changed = self.editor.changes.get(("table", table_id), (None, None))
+        found = changed or self.editor.catalog.table_by_id(table_id)
+        assert isinstance(found, TableDescriptor), "tables name only existing ones"
+        return found
+
+    def children(self) -> list[TableDescriptor]:
+        """Return this table and those that may refer to it.  Earlier versions left dropped ones in its list."""
+        listed = {table_id for table_id in self.table.referenced_by if self.editor.catalog.table_by_id(table_id) is not None}
+        return [self.other(table_id) for table_id in sorted({*listed, self.table.table_id})]
+
+    def replace_other(self, table: TableDescriptor) -> None:
+        """Replace this table, or another one."""
+        if table.table_id == self.table.table_id:
+            self.table = table
+            return
+        old = self.editor.catalog.table_by_id(table.table_id)
+        assert old is not None, "tables name only existing ones"
+        self.editor.replace_table(old, msgspec.structs.replace(table, version=old.version + 1))

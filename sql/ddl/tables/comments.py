@@ -1,0 +1,69 @@
+"""COMMENT ON tables, views, columns, indexes and constraints.
+
+Not here: comments on other objects (`objects.kind_plans`).
+"""
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table_or_view
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.ddl.tables.indexes import named_index
+from dsdb.sql.ddl.tables.table_change import TableChange, TableChangePlan
+from dsdb.sql.errors import UndefinedColumnError, UndefinedObjectError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.parse.schema.objects import CommentStatement
+
+_replace = msgspec.structs.replace
+
+
+def plan_comment(statement: CommentStatement, binder: StatementBinder) -> TableChangePlan:
+    """Plan COMMENT ON."""
+
+    async def edit(editor: CatalogEditor) -> TableChange:
+        if statement.kind == "INDEX":
+            found = named_index(statement.name, editor.catalog, binder)
+            if found is None:
+                raise UndefinedTableError(f'relation "{statement.name[-1]}" does not exist')
+            table, index = found
+            has_constraint = index is table.primary or index.is_constraint
+            commented = _replace(index, index_comment=statement.text) if has_constraint else _replace(index, comment=statement.text)
+            return TableChange(table, _with_index(table, commented))
+        table = find_table_or_view(statement.name, editor.catalog, binder.session)
+        if statement.part is None:
+            if (statement.kind == "VIEW") != (table.query is not None):
+                raise WrongObjectTypeError(f'"{table.name}" is not a {statement.kind.lower()}')
+            return TableChange(table, _replace(table, comment=statement.text))
+        changed = _on_column if statement.kind == "COLUMN" else _on_constraint
+        return TableChange(table, changed(table, statement.part, statement.text))
+
+    return TableChangePlan("COMMENT", edit, binder)
+
+
+def _on_column(table: TableDescriptor, name: str, text: str | None) -> TableDescriptor:
+    column = table.column(name)
+    if column is None or column.hidden:
+        raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
+    return _replace(table, columns=tuple([_replace(each, comment=text) if each is column else each for each in table.columns]))
+
+
+def _with_index(table: TableDescriptor, new: IndexDescriptor) -> TableDescriptor:
+    return _replace(
+        table,
+        primary=new if table.primary.index_id == new.index_id else table.primary,
+        indexes=tuple([new if index.index_id == new.index_id else index for index in table.indexes]),
+    )
+
+
+def _on_constraint(table: TableDescriptor, name: str, text: str | None) -> TableDescriptor:
+    for index in (table.primary, *(index for index in table.indexes if index.is_constraint)):
+        if index.name == name:
+            return _with_index(table, _replace(index, comment=text))
+    changed = _replace(
+        table,
+        checks=tuple([_replace(check, comment=text) if check.name == name else check for check in table.checks]),
+        foreign_keys=tuple([_replace(key, comment=text) if key.name == name else key for key in table.foreign_keys]),
+    )
+    if not any(found.name == name for found in table.row_constraints):
+        raise UndefinedObjectError(f'constraint "{name}" for table "{table.name}" does not exist')
+    return changed

@@ -1,0 +1,163 @@
+"""Foreign keys, views and defaults that depend on a part of a table, which DROP removes with CASCADE only."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.sequence_owners import owning_column
+from dsdb.sql.ddl.core.objects import CatalogObject, place_of
+from dsdb.sql.ddl.core.removal import CASCADE_HINT, remove_objects
+from dsdb.sql.ddl.routines.functions import Routine
+from dsdb.sql.ddl.tables.alteration import Alteration
+from dsdb.sql.ddl.tables.objects import Column, Table
+from dsdb.sql.ddl.tables.policies import Policy
+from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, GroupingError, SqlError
+from dsdb.sql.session.state.result import Notice
+
+_replace = msgspec.structs.replace
+
+
+def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], what: str, *, cascade: bool) -> None:
+    """Drop the foreign keys and routines that need one of some indexes of the table, which are being dropped.
+
+    what: describes the object of the statement.  Raises DependentObjectsError without `cascade`.
+    """
+    table = alteration.table
+    targets = {(table.table_id, index.name) for index in dropped}
+    routines = [
+        each
+        for each in Routine.every(place_of(alteration.editor.catalog, alteration.binder.session))
+        if alteration.editor.current(each.held)
+    ]
+    _drop_dependents(alteration, [each for each in routines if targets.intersection(conflict_targets(each.held))], what, cascade=cascade)
+    left = [_key_of(index) for index in (table.primary, *table.indexes) if index not in dropped and index.unique]
+    lost = [columns for index in dropped if index.unique and (columns := _key_of(index)) not in left]
+    users = [(child, key) for child in alteration.children() for key in child.foreign_keys if _uses(key, table, lost)]
+    if not users:
+        return
+    if not cascade:
+        raise DependentObjectsError(
+            f"cannot drop {what} because other objects depend on it",
+            detail="\n".join(f"constraint {key.name} on table {child.name} depends on {what}" for child, key in users),
+            hint=CASCADE_HINT,
+        )
+    for child, foreign_key in users:
+        alteration.notices.append(Notice(f"drop cascades to constraint {foreign_key.name} on table {child.name}"))
+        drop_foreign_key(alteration, child, foreign_key)
+        if child.table_id != table.table_id:
+            alteration.editor.excused.add(("table", child.table_id))
+
+
+def drop_foreign_key(alteration: Alteration, child: TableDescriptor, key: ForeignKeyDescriptor) -> None:
+    """Remove a foreign key of the table, or one that refers to it, from both tables."""
+    child = alteration.other(child.table_id)
+    child = _replace(child, foreign_keys=tuple([other for other in child.foreign_keys if other.name != key.name]))
+    alteration.replace_other(child)
+    if all(other.parent_id != key.parent_id for other in child.foreign_keys):
+        parent = alteration.other(key.parent_id)
+        alteration.replace_other(_replace(parent, referenced_by=tuple([each for each in parent.referenced_by if each != child.table_id])))
+
+
+def keep_listed(alteration: Alteration) -> None:
+    """Let parents that the statement changes list the table, which may have lost one foreign key to them and got another."""
+    table = alteration.table
+    for parent_id in sorted({key.parent_id for key in table.foreign_keys} - {table.table_id}):
+        parent = alteration.other(parent_id)
+        if ("table", parent_id) in alteration.editor.changes and table.table_id not in parent.referenced_by:
+            alteration.replace_other(_replace(parent, referenced_by=(*parent.referenced_by, table.table_id)))
+
+
+def _uses(key: ForeignKeyDescriptor, parent: TableDescriptor, lost: Sequence[frozenset[int]]) -> bool:
+    return key.parent_id == parent.table_id and frozenset(key.parent_columns) in lost
+
+
+def _key_of(index: IndexDescriptor) -> frozenset[int]:
+    return frozenset(part.column_id for part in index.columns)
+
+
+def drop_views(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
+    """Drop the views, routines and other tables' policies that use a column.  Raises DependentObjectsError without `cascade`."""
+    table = alteration.table
+    found = [each for each in _readers(alteration, column) if each.stored_in != ("table", table.table_id)]
+    _drop_dependents(alteration, found, f"column {column.name} of table {table.name}", cascade=cascade)
+
+
+def _readers(alteration: Alteration, column: ColumnDescriptor) -> list[CatalogObject]:
+    """Return the objects whose stored queries read a column of the table."""
+    graph = alteration.graph()
+    users = {each.key: each for each, _ in graph.dependents(Column(graph.place, alteration.table, column))}
+    readers = [each for each in users.values() if each.COLUMN_USE]
+    # A policy's own columns are not in a query.
+    return [each for each in readers if not isinstance(each, Policy) or _reads(each, alteration.table, column)]
+
+
+def _reads(policy: Policy, table: TableDescriptor, column: ColumnDescriptor) -> bool:
+    return any(each.table_id == table.table_id and column.column_id in dict(each.columns) for each in policy.references)
+
+
+def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
+    """Drop the defaults of other columns that use a sequence of this one.  Raises DependentObjectsError without `cascade`."""
+    table, catalog = alteration.table, alteration.editor.catalog
+    own = {each.sequence_id: each.name for each in catalog.owned_sequences(table.table_id) if owning_column(table, each) == column}
+    for known in catalog.tables(table.database_id) if own else ():
+        for user in alteration.other(known.table_id).columns:
+            if user.identity is None or user.identity.sequence_id not in own or (known.table_id, user) == (table.table_id, column):
+                continue
+            what = f"default value for column {user.name} of table {known.name}"
+            if not cascade:
+                raise DependentObjectsError(
+                    f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
+                    detail=f"{what} depends on sequence {own[user.identity.sequence_id]}",
+                    hint=CASCADE_HINT,
+                )
+            alteration.notices.append(Notice(f"drop cascades to {what}"))
+            holder = alteration.other(known.table_id)
+            columns = [_replace(each, identity=None) if each == user else each for each in holder.columns]
+            alteration.replace_other(_replace(holder, columns=tuple(columns)))
+            if holder.table_id != table.table_id:
+                alteration.editor.excused.add(("table", holder.table_id))
+
+
+def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> None:
+    """Drop the views whose GROUP BY needs the primary key that the table has just lost.  Raises DependentObjectsError without `cascade`."""
+    first, catalog = alteration.first, alteration.binder.catalog
+    graph = alteration.graph()
+    users = {each.key: each for each, _ in graph.dependents(Table(graph.place, first))}
+    views = [each for each in users.values() if isinstance(each, Table) and each.stored_in not in alteration.editor.changes]
+    if views:
+        hidden = alteration.table.column_by_id(alteration.table.primary.columns[0].column_id)
+        keyless = _replace(first, columns=(*first.columns, hidden), primary=alteration.table.primary)
+        binder = alteration.binder.for_catalog(catalog.changed({("table", first.table_id): (first, keyless)}))
+        binder.context.access = None
+        _drop_dependents(alteration, [view for view in views if _is_ungrouped(view.held, binder)], what, cascade=cascade)
+
+
+def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:
+    try:
+        binder.bind_view(view)
+    except SqlError as error:
+        return isinstance(error, GroupingError)
+    return False
+
+
+def _drop_dependents(alteration: Alteration, found: Sequence[CatalogObject], what: str, *, cascade: bool) -> None:
+    if found and not cascade:
+        raise DependentObjectsError(
+            f"cannot drop {what} because other objects depend on it",
+            detail="\n".join(f"{each.description} depends on {what}" for each in found),
+            hint=CASCADE_HINT,
+        )
+    if found:
+        alteration.notices += [Notice(f"drop cascades to {each.description}") for each in found]
+        alteration.notices += remove_objects(found, alteration.graph(), alteration.editor, cascade=True)
+
+
+def check_no_view_uses(alteration: Alteration, column: ColumnDescriptor) -> None:
+    """Check that a column may get another type.  Raises FeatureNotSupportedError if a view uses it."""
+    for reader in _readers(alteration, column):
+        what = f"rule _RETURN on {reader.description}" if isinstance(reader, Table) else reader.description
+        detail = f'{what} depends on column "{column.name}"'
+        raise FeatureNotSupportedError(f"cannot alter type of a column used {reader.COLUMN_USE}", detail=detail)

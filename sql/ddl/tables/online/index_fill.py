@@ -1,0 +1,120 @@
+"""Loads a new index: many entries at once, while no statement writes any.
+
+    ranges of the table ─▶ entries ─▶ sorted, if many by runs in a file ─▶ spans of keys ─▶ columnar blocks, a transaction for each span
+
+Rows that change during the load leave wrong entries, and rows may be missing or appear twice.  `index_correction` finds and corrects these
+when all statements maintain the index.  So the load may read each range at another time, and needs no old versions for long.
+
+Invariants:
+- A load can be repeated: entries that exist stay.
+- In a transaction block, all reads and writes belong to the block, so the loaded index needs no correction.
+- Memory does not grow with the table.  The file has no name, so nothing is left of it.
+"""
+
+from collections.abc import AsyncGenerator
+from contextlib import ExitStack, aclosing, closing
+from functools import partial
+
+import pyarrow as pa
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.catalog.options.vector_indexes import finds_nearest
+from dsdb.sql.ddl.tables.online.chunks import WorkParts, in_thread, read_rows, read_span, write_singly
+from dsdb.sql.ddl.tables.online.violations import error_of_old_row
+from dsdb.sql.errors import UniqueViolationError
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.writes.block_ingest import open_blocks
+from dsdb.sql.execute.writes.ordered_rows import Ordered, add_run, in_order, of_span
+from dsdb.sql.execute.writes.sorted_runs import Runs
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.table.table_rows import TableRows
+from dsdb.sql.table.writer import IndexEntries
+from dsdb.storage.keys import Span
+
+LOADED_ROWS_MIN = 2_048
+"""Fewer entries are written one by one."""
+PART_BYTES = 8 << 20
+"""Arrow data of the entries that one transaction writes: less than a second of work."""
+
+
+async def load_index(target: Target, index_id: int, binder: StatementBinder, services: Services, parts: WorkParts) -> None:
+    """Write the entries of all rows.  In a block the index is complete then.
+
+    Raises UniqueViolationError there, and PortError, DiskFullError.
+    """
+    index = target.table.index(index_id)
+    assert index is not None, "an index of the table"
+    if finds_nearest(index) and not index.expressions:
+        return
+    entries = bind_index(index, target, binder)
+    try:
+        async with aclosing(_sorted_entries(entries, target, services, parts)) as spans:
+            async for ordered in spans:
+                count, size = len(ordered.keys), _size(ordered)
+                pieces = min(count, max(round(size / PART_BYTES), 1))
+                for at in range(pieces):
+                    piece = ordered.part(at * count // pieces, (at + 1) * count // pieces)
+                    await parts.run(partial(_write_span, rows=entries.rows, ordered=piece, services=services, is_block=parts.is_block))
+    except UniqueViolationError as error:
+        raise error_of_old_row(error) from error
+
+
+def _size(ordered: Ordered) -> int:
+    return sum(column.nbytes for column in ordered.columns)
+
+
+async def _sorted_entries(entries: IndexEntries, target: Target, services: Services, parts: WorkParts) -> AsyncGenerator[Ordered, None]:
+    """Yield the entries of all rows in key order, some at a time, after all have been read."""
+    rows, txn, is_online = entries.rows, parts.reader(), not parts.is_block
+    gathered, count, size, runs = list[pa.RecordBatch](), 0, 0, None
+    sort = partial(in_order, rows, gathered, drops_duplicates=is_online)
+    with ExitStack() as files:
+        async with aclosing(_entries_of(entries, read_rows(target.rows, entries.inputs, services, parts))) as batches:
+            async for batch in batches:
+                if count >= bulk_limits.GATHER_ROWS * bulk_limits.ENTRIES_GATHERED or size >= bulk_limits.SPAN_BYTES:
+                    runs = runs or files.enter_context(closing(await in_thread(txn, rows, partial(Runs, services.engine.spill_directory))))
+                    await in_thread(txn, rows, partial(add_run, runs, await in_thread(txn, rows, sort)))
+                    gathered.clear()
+                    count = size = 0
+                gathered.append(batch)
+                count, size = count + gathered[-1].num_rows, size + gathered[-1].nbytes
+        if runs is None:
+            if count:
+                yield await in_thread(txn, rows, sort)
+            return
+        if count:
+            await in_thread(txn, rows, partial(add_run, runs, await in_thread(txn, rows, sort)))
+        gathered.clear()
+        for span in runs.spans(PART_BYTES):
+            yield await in_thread(txn, rows, partial(of_span, rows, runs, span, drops_duplicates=is_online))
+
+
+def read_entries(
+    entries: IndexEntries, target: Target, span: Span, services: Services, txn: Transaction
+) -> AsyncGenerator[pa.RecordBatch, None]:
+    """Yield the entries that the rows of a span should have."""
+    return _entries_of(entries, read_span(target.rows, entries.inputs, span, services, txn))
+
+
+async def _entries_of(entries: IndexEntries, batches: AsyncGenerator[pa.RecordBatch, None]) -> AsyncGenerator[pa.RecordBatch, None]:
+    async with aclosing(batches):
+        async for rows in batches:
+            async with aclosing(entries.batches(rows)) as made:
+                async for batch in made:
+                    yield batch
+
+
+async def _write_span(txn: Transaction, *, rows: TableRows, ordered: Ordered, services: Services, is_block: bool) -> None:
+    writer, singly = txn.block_writer(rows.layout), partial(write_singly, txn, rows)
+    if writer is None or len(ordered.keys) < LOADED_ROWS_MIN:
+        await singly(ordered)
+        return
+    async with open_blocks(rows, writer, singly if is_block else _leave_out, txn.flush, services.engine.spill_directory) as blocks:
+        await blocks.write_ordered(ordered, _size(ordered))
+        await blocks.finish()
+
+
+async def _leave_out(rows: Ordered) -> None:
+    """Take entries that an earlier try has written or locked."""

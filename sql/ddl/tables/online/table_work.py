@@ -1,0 +1,167 @@
+"""Does the work of a schema change on the rows of a table: fills and validates what statements already maintain.
+
+    Work (`catalog.transition`) ─┬ an index      `index_fill`, `index_correction`
+                                 ├ a column      `column_fill`
+                                 └ a constraint  its columns of all rows (`stored_rows`) ─▶ the error of a row that violates it
+
+Invariants:
+- Work may be repeated, and then changes nothing.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import aclosing, contextmanager
+from itertools import chain
+
+import pyarrow as pa
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.catalog.transition import Work, WorkKind
+from dsdb.sql.ddl.tables.online.chunks import WorkParts, positions_in, ranges_of, read_rows, read_span, sliced_rows
+from dsdb.sql.ddl.tables.online.column_fill import ColumnFill
+from dsdb.sql.ddl.tables.online.index_correction import correct_index
+from dsdb.sql.ddl.tables.online.index_fill import load_index
+from dsdb.sql.ddl.tables.online.violations import error_of_old_row
+from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, NotNullViolationError, concerning
+from dsdb.sql.execute.writes.foreign_keys import check_parents
+from dsdb.sql.execute.writes.unique_keys import all_duplicates, duplicate_entry
+from dsdb.sql.ports.counters import Command, Counters, Progress
+from dsdb.sql.resources.slices import pause
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.table.column_changes import first_of_each
+from dsdb.sql.table.exclusion.entries import ExclusionEntries
+from dsdb.sql.table.exclusion.search import any_conflict
+from dsdb.sql.table.table_rows import Row
+from dsdb.storage.datum import Datum
+
+_BUILDING, _VALIDATING = "building index", "index validation: scanning table"
+_PHASES = {WorkKind.LOAD_INDEX: _BUILDING, WorkKind.FILL_INDEX: _BUILDING, WorkKind.VALIDATE_INDEX: _VALIDATING}
+
+
+class TableWork:
+    """Does work on one version of a table."""
+
+    def __init__(self, table: TableDescriptor, binder: StatementBinder, services: Services, parts: WorkParts) -> None:
+        self._table = table
+        self._binder = binder
+        self._services = services
+        self._parts = parts
+        self._target = Target(table, binder.database.name)
+
+    async def do(self, work: Work) -> None:
+        """Do one piece of work.  Raises SqlErrors about the first row that is wrong, PortError."""
+        with index_progress(work, self._binder.database.name, self._table.table_id, self._parts, self._services.cluster.counters):
+            await self._do(work)
+
+    async def _do(self, work: Work) -> None:
+        target, parts = self._target, self._parts
+        match work.kind:
+            case WorkKind.LOAD_INDEX:
+                if not parts.is_block:  # there, the next work loads it
+                    await load_index(target, int(work.object), self._binder, self._services, parts)
+            case WorkKind.FILL_INDEX:
+                if parts.is_block:
+                    await load_index(target, int(work.object), self._binder, self._services, parts)
+                elif self._index(int(work.object)).refuses_rows:
+                    # It must be complete before it is enforced.  Other indexes are corrected by their validation, which follows at once.
+                    await self._correct_index(int(work.object))
+            case WorkKind.FILL_COLUMN:
+                await ColumnFill(target, int(work.object), self._binder, self._services, parts).run()
+            case WorkKind.VALIDATE_INDEX:
+                if not parts.is_block:
+                    await self._correct_index(int(work.object))
+                await self._validate_rule(self._index(int(work.object)))
+            case WorkKind.VALIDATE_CHECK:
+                await self._validate_check(next(check for check in self._table.checks if check.name == work.object))
+            case WorkKind.VALIDATE_FOREIGN_KEY:
+                await self._validate_foreign_key(next(key for key in self._table.foreign_keys if key.name == work.object))
+            case _:
+                raise FeatureNotSupportedError(f"{work.kind} is not supported")
+
+    def _index(self, index_id: int) -> IndexDescriptor:
+        index = self._table.index(index_id)
+        assert index is not None, "work on an index of the table"
+        return index
+
+    async def _correct_index(self, index_id: int) -> None:
+        await correct_index(self._target, index_id, self._binder, self._services, self._parts)
+
+    async def _validate_rule(self, index: IndexDescriptor) -> None:
+        """Look for conflicts in the complete index of an EXCLUDE or DEFERRABLE constraint, which has taken them without an error."""
+        if index.exclusion:
+            bound = bind_index(index, self._target, self._binder)
+            assert isinstance(bound, ExclusionEntries), index
+            if (conflict := await any_conflict(bound.rule, None, self._parts.reader())) is not None:
+                raise error_of_old_row(bound.rule.violation(conflict.existing, conflict.new))
+        elif index.is_deferrable:
+            entries = bind_index(index, self._target, self._binder).rows
+            if found := await all_duplicates(entries, self._parts.reader(), limit=1):
+                raise error_of_old_row(duplicate_entry(entries, found[0]))
+
+    async def _validate_check(self, check: CheckDescriptor) -> None:
+        """Check all rows against one constraint."""
+        table, target = self._table, self._target
+        if check.not_null is not None:
+            await self._validate_not_null(table.column_by_id(check.not_null))
+            return
+        holds = self._binder.compile(self._binder.bind_stored(check.expression, Use.CHECK, table, target.stored_scope), target.columns)
+
+        def check_row(row: Row, values: Sequence[Datum]) -> None:
+            if holds(row, values) is False:
+                raise error_of_old_row(concerning(CheckViolationError("a row violates it"), table, constraint=check.name))
+
+        await self.check_rows(check_row, positions_in(table, [check.expression]))
+
+    async def _validate_not_null(self, column: ColumnDescriptor) -> None:
+        position = self._table.columns.index(column)
+        async with aclosing(read_rows(self._target.rows, [position], self._services, self._parts)) as batches:
+            async for batch in batches:
+                if batch.column(position).null_count:
+                    raise error_of_old_row(concerning(NotNullViolationError("a row has NULL"), self._table, column=column.name))
+
+    async def check_rows(self, check: Callable[[Row, Sequence[Datum]], object], positions: Sequence[int]) -> None:
+        """Call a function with each row of the table, and the statement's values.  positions: of the columns that it reads."""
+        rows, values = self._target.rows, self._parts.values
+        async with aclosing(read_rows(rows, positions, self._services, self._parts)) as batches:
+            async for batch in batches:
+                for part in sliced_rows(rows, batch, positions):
+                    for row in part:
+                        check(row, values)
+                    await pause(part)
+
+    async def _validate_foreign_key(self, key: ForeignKeyDescriptor) -> None:
+        """Check the distinct values of each range, at the timestamp at which they were read."""
+        rows, present = self._target.rows, set[bytes]()
+        positions = [at for at, column in enumerate(self._table.columns) if column.column_id in key.columns]
+        async with aclosing(ranges_of(rows, self._services, self._parts)) as ranges:
+            async for span, txn in ranges:
+                distinct: list[pa.RecordBatch] = []
+                async with aclosing(read_span(rows, positions, span, self._services, txn)) as batches:
+                    async for batch in batches:
+                        self._parts.note(batch.num_rows)
+                        distinct.append(batch.take(first_of_each([batch.column(at) for at in positions])))
+                for part in chain.from_iterable(sliced_rows(rows, batch, positions) for batch in distinct):
+                    await check_parents(self._table, key.name, part, self._binder.catalog, txn, present)
+                    await pause(part)
+
+
+@contextmanager
+def index_progress(work: Work, database: str, table_id: int, parts: WorkParts, counters: Counters) -> Iterator[None]:
+    """Show a piece of work, if it concerns an index, with the rows that its parts read."""
+    if work.kind not in _PHASES:
+        yield
+        return
+    note, progress = parts.note, Progress(Command.CREATE_INDEX, database, table_id, int(work.object), _PHASES[work.kind])
+
+    def note_both(rows: int) -> None:
+        progress.rows += rows
+        note(rows)
+
+    parts.note = note_both
+    try:
+        with counters.showing(progress):
+            yield
+    finally:
+        parts.note = note

@@ -1,0 +1,129 @@
+"""Rewrites a table: copies its rows into new indexes, for changes that older rows cannot bear, such as other types or another primary key.
+
+    old rows ─▶ SELECT with the new values ─▶ NOT NULL, CHECK ─▶ rows and entries of new indexes      the old indexes become garbage
+
+It happens within one transaction, and its COMMIT fences the table (`catalog.leases`).  Outside a block, a job runs that
+transaction (`ddl.whole_change`).
+
+Invariants:
+- The new version has no index of the old one, and no older layouts.
+"""
+
+from collections.abc import Set
+from functools import partial
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.definitions.type_changes import bind_old_rows
+from dsdb.sql.bind.definitions.used_columns import columns_in
+from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.catalog.catalog import IndexGarbage
+from dsdb.sql.catalog.code.triggers import Firing
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.published_cuts import last_cut
+from dsdb.sql.catalog.published_tables import sent_as
+from dsdb.sql.catalog.row_layouts import known_layouts
+from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.catalog.stored.collation_versions import without_versions
+from dsdb.sql.ddl.core.checks import check_changes
+from dsdb.sql.ddl.core.locks import add_to_draft
+from dsdb.sql.ddl.tables.alteration import Alteration
+from dsdb.sql.ddl.tables.online.violations import error_of_old_row
+from dsdb.sql.ddl.tables.row_types import follow_table_change
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.plans.loads import Load
+from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.execute.writes.exclusions import check_exclusions
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.table_changes import stored_pages
+from dsdb.storage.keys import index_prefix
+
+_replace = msgspec.structs.replace
+
+
+def with_new_indexes(table: TableDescriptor) -> TableDescriptor:
+    """Return a table with new, empty indexes for its rows and entries."""
+    table, first = without_versions(table), table.next_index_id
+    indexes = [_replace(index, index_id=first + 1 + at) for at, index in enumerate(table.indexes)]
+    return _replace(
+        table,
+        columns=tuple([_replace(column, initial=None, is_filling=False) for column in table.columns]),
+        primary=_replace(table.primary, index_id=first),
+        indexes=tuple(indexes),
+        next_index_id=first + 1 + len(indexes),
+        layout_id=max(layout.layout_id for layout in known_layouts(table)) + 1,
+        layouts=(),
+    )
+
+
+async def rewrite_table(alteration: Alteration, binder: StatementBinder, execution: Execution, *, has_rows: bool) -> None:
+    """Replace a table by its altered version, with new indexes, and copy its rows.  Raises SqlErrors about the first row that is wrong.
+
+    Columns without an expression in `alteration.values` keep their values, and new ones get their defaults.
+    """
+    old, new, values, editor = alteration.first, with_new_indexes(alteration.table), alteration.values, alteration.editor
+    known = {column.column_id for column in old.columns}
+    copied = [column for column in new.columns if column.column_id in known or column.column_id in values]
+    invoker = binder.for_catalog(execution.catalog)
+    query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root()))
+    invoker.check_calls()
+    found = await query.table(execution) if has_rows else None
+    # A stream finds the transaction's later writes by comparing the table with a copy.
+    needs_copy = not (execution.is_alone and execution.caller is None) and bool(
+        sent_as(old, editor.catalog) or sent_as(new, editor.catalog)
+    )
+    editor.replace_table(old, _replace(new, version=old.version + 1, next_index_id=new.next_index_id + needs_copy))
+    editor.discarded += [IndexGarbage(old.database_id, old.table_id, new.next_index_id)] * needs_copy
+    check_changes(editor, execution.session)
+    follow_table_change(old, new, editor, execution.session)
+    await add_to_draft(editor, execution)
+    table = execution.catalog.table_by_id(old.table_id)
+    assert table is not None, "replaced above"
+    binder = binder.for_catalog(execution.catalog).as_root()
+    kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in values}
+    assigned = [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
+    target = Target(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
+    load = Load(target, binder, [new.columns.index(column) for column in copied], assigned)
+    invoker.check_calls()
+    if (cut := last_cut(execution.draft, table)) is not None and needs_copy:
+        cut.copy_id = new.next_index_id
+    if found is None:
+        return
+    execution.note_job_rows(found.num_rows)
+    try:
+        await load.fill(found, query.columns, execution, are_new=False)
+        if execution.queue is not None:
+            await check_exclusions(execution.queue.keys, None, execution)
+    except SqlError as error:
+        raise error_of_old_row(error) from error
+    if cut is not None and needs_copy:
+        await _copy_rows(table, cut.copy_id, execution)
+
+
+async def _copy_rows(table: TableDescriptor, index_id: int, execution: Execution) -> None:
+    txn, prefix = execution.txn, partial(index_prefix, table.database_id, table.table_id)
+    async for page in stored_pages(prefix(table.rows_id), lambda: txn):
+        for key, value in page:
+            txn.put(prefix(index_id) + key, value)
+        if txn.is_full:
+            await execution.flush()
+
+
+def _for_old_rows(table: TableDescriptor, alteration: Alteration, assigned: Set[str]) -> TableDescriptor:
+    """Return a table with the rules for rows that were stored before.  assigned: names of the columns that get new values.
+
+    These leave out NOT VALID constraints, defer no new ones, check foreign keys in every session, and have the first defaults of new
+    columns.  They also leave out the checks that the rows have passed, whose functions or time zone may differ by now.
+    """
+    changed = {*assigned, *(column.name for column in table.columns if assigned and column.generated)}
+    passed = [check for check in alteration.first.checks if changed.isdisjoint(columns_in(check.expression))]
+    first = [alteration.added.get(column.column_id, column) for column in table.columns]
+    keys = [key if key in alteration.first.foreign_keys else _replace(key, is_deferrable=False) for key in table.foreign_keys]
+    return _replace(
+        table,
+        columns=tuple([_replace(column, default=was.default, identity=was.identity) for column, was in zip(table.columns, first)]),
+        checks=tuple([check for check in table.checks if check.is_valid and check not in passed]),
+        foreign_keys=tuple([key for key in keys if key.is_valid]),
+        key_firing=Firing.ALWAYS,
+    )

@@ -1,0 +1,171 @@
+"""Lets the catalogue follow a change of the fields of a composite type, or of the columns of a table whose row type others use.
+
+    change                       if a table stores values of the type
+    a field is added, renamed    the table's copy of the type is renewed; its rows stay, and have NULL in a new field
+    any other                    refused, because a stored value has its fields by their places
+
+Invariants:
+- No type contains itself.
+- Each stored text follows a renamed field (`field_renames`).  It still binds afterwards, and a view keeps the types of its columns.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import Session
+from dsdb.sql.bind.definitions.field_renames import bindings, may_name, rename_fields
+from dsdb.sql.bind.definitions.named_types import replace_idle
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import contains_type, with_each_type
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.catalog.stored.texts import ids_in, texts_of
+from dsdb.sql.ddl.core.relation_index import RelationDescriptor, RelationIndex
+from dsdb.sql.errors import (
+    DependentObjectsError,
+    FeatureNotSupportedError,
+    InvalidTableDefinitionError,
+    SqlError,
+    StatementTooComplexError,
+    UndefinedColumnError,
+)
+from dsdb.sql.types.sql_type import SqlType
+
+_FIELD_OF = r"[)\]]\s*\.\s*"
+_FIELD_TAKERS = RelationIndex()
+"""Under the key True: the tables and views whose texts may take a field from a row."""
+
+
+def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalog) -> bool:
+    """Tell whether the row type of a table changes in a way that concerns others.  `follow_table_change` then needs a transaction."""
+    before, after = row_type_of(old), row_type_of(new)
+    if before == after:
+        return False
+    if _has_type(new, old.table_id) or catalog.tables_with_row_type(old.table_id):
+        return True
+    lost = _lost_fields(before, after)
+    if not lost:
+        return False
+    others = [each for each in _FIELD_TAKERS.finder(catalog, old.database_id, _takes_fields)(True) if isinstance(each, TableDescriptor)]
+    texts = [stored.text for table in (new, *others) for stored in texts_of(table)]
+    for member in catalog.members(old.database_id):
+        member.with_texts(lambda text: _noted(text, texts))
+    return any(_may_take(text, name) for name in lost for text in texts)
+
+
+def _takes_fields(held: RelationDescriptor) -> list[bool]:
+    texts = texts_of(held) if isinstance(held, TableDescriptor) else ()
+    return [True for stored in texts if re.search(_FIELD_OF, stored.text)]
+
+
+def _noted(text: str, texts: list[str]) -> str:
+    texts.append(text)
+    return text
+
+
+def _lost_fields(old: SqlType, new: SqlType) -> list[str]:
+    return [] if old.fields is None or new.fields is None else [name for name in old.fields.names if name not in new.fields.names]
+
+
+def _may_take(text: str, name: str) -> bool:
+    """Tell whether a text may take a field from a row."""
+    spelt = re.escape(name.replace('"', '""'))
+    return "." in text and re.search(rf'{_FIELD_OF}"?{spelt}(?![\w$])', text, re.IGNORECASE) is not None
+
+
+def _has_type(table: TableDescriptor, type_id: int) -> bool:
+    return any(contains_type(column.type, type_id) for column in table.columns)
+
+
+def follow_table_change(old: TableDescriptor, new: TableDescriptor, editor: CatalogEditor, session: Session) -> None:
+    """Do as `follow_row_change` for a table that the editor has replaced."""
+    if not is_row_type_used(old, new, editor.catalog):
+        return
+    before, after = ([column for column in table.columns if not column.hidden] for table in (old, new))
+    is_extended = [(each.column_id, each.type) for each in after[: len(before)]] == [(each.column_id, each.type) for each in before]
+    has_default = any(each.default or each.identity or each.generated for each in after[len(before) :])
+    names = {column.column_id: column.name for column in after}
+    renames = {each.name: names[each.column_id] for each in before if names.get(each.column_id, each.name) != each.name}
+    keeps_values = is_extended and not has_default
+    follow_row_change(row_type_of(old), row_type_of(new), "table", editor, session, keeps_values=keeps_values, renames=renames)
+
+
+def follow_row_change(
+    old: SqlType,
+    new: SqlType,
+    noun: str,
+    editor: CatalogEditor,
+    session: Session,
+    *,
+    keeps_values: bool,
+    renames: Mapping[str, str] | None = None,
+) -> None:
+    """Renew and check all that uses a row type, which the editor has changed.  keeps_values: stored values stay valid.
+
+    renames: new names of fields.  Raises InvalidTableDefinitionError, FeatureNotSupportedError, DependentObjectsError, ObjectInUseError.
+    """
+    assert old.fields is not None, old
+    assert new.fields is not None, new
+    type_id, what = old.row_type_id, f'cannot alter {noun} "{old.fields.name}"'
+    if any(contains_type(field, type_id) for field in new.fields.types):
+        raise InvalidTableDefinitionError(f"composite type {old} cannot be made a member of itself")
+    if renames:
+        rename_fields(type_id, renames, editor, StatementBinder(editor.catalog, session, (), 0).as_root())
+    binder = StatementBinder(editor.catalog.changed(editor.changes), session, (), 0).as_root()
+    tables = _tables(binder.database.database_id, binder.catalog)
+    for table in tables:
+        users = [column for column in table.columns if contains_type(column.type, type_id)]
+        if users and not keeps_values and not table.is_view:
+            place = f'because column "{table.name}.{users[0].name}" uses {"it" if noun == "type" else "its row type"}'
+            raise FeatureNotSupportedError(f"{what} {place}", hint="Create a new type, and convert the column with ALTER COLUMN ... USING.")
+        if users:
+            replace_idle(editor, table, with_each_type(table, binder.catalog.present_type))
+            editor.excused.add(("table", table.table_id))
+    _check_users(type_id, _lost_fields(old, new), what, binder.for_catalog(editor.catalog.changed(editor.changes)).as_root())
+
+
+def _check_users(type_id: int, lost: Sequence[str], what: str, binder: StatementBinder) -> None:
+    """Check that the stored texts which can meet a changed type still bind.  Raises DependentObjectsError, and other SqlErrors."""
+    members = binder.catalog.members(binder.database.database_id)
+    for domain in members:
+        if isinstance(domain, DomainDescriptor):
+            _check_domain(domain, what, binder)
+    users: list[TableDescriptor | Member] = [*members, *_possible_users(type_id, binder)]
+    for held in users:
+        for text, bind in bindings(held, binder):
+            try:
+                if isinstance(held, TableDescriptor) or any(may_name(text, name) for name in lost):
+                    bind()
+            except SqlError as error:
+                hint = "Drop the view, default, constraint or index first, and create it again afterwards."
+                hint = hint if isinstance(held, TableDescriptor) else "Drop it first, and create it again afterwards."
+                raise DependentObjectsError(f'{what} because "{held.name}" depends on it', detail=error.message, hint=hint) from None
+
+
+def _check_domain(domain: DomainDescriptor, what: str, binder: StatementBinder) -> None:
+    """Check that the constraints of a domain still bind.  Raises DependentObjectsError for a missing field, and other SqlErrors."""
+    for check in domain.checks:
+        try:
+            binder.bind_domain_check(check.expression, domain.base)
+        except StatementTooComplexError:
+            continue  # it uses its own domain, and fails before the change too
+        except UndefinedColumnError as error:
+            raise DependentObjectsError(f'{what} because constraint "{check.name}" depends on it', detail=error.message) from None
+
+
+def _tables(database_id: int, catalog: Catalog) -> list[TableDescriptor]:
+    return [each for each in catalog.relations(database_id) if isinstance(each, TableDescriptor)]
+
+
+def _possible_users(type_id: int, binder: StatementBinder) -> Iterator[TableDescriptor]:
+    """Yield the tables and views whose stored texts can meet a type: they have it, read a table that has it, or name a type or routine."""
+    tables = _tables(binder.database.database_id, binder.catalog)
+    holders = {type_id, *(table.table_id for table in tables if _has_type(table, type_id))}
+    for table in tables:
+        read = {table.table_id, *(reference.table_id for reference in table.references)}
+        if table.policies or not holders.isdisjoint(read) or any(ids_in(stored.text) for stored in texts_of(table)):
+            yield table

@@ -1,0 +1,206 @@
+"""Changes one table: ALTER TABLE, CREATE INDEX, DROP INDEX.
+
+    edit(catalogue) ─▶ old and new version of the table ─┬─ in a block:  the draft gets the new version, the work is done in the transaction
+                                                         ├─ at once:     the same, in a block of its own, if the table is small and idle
+                                                         └─ else:        online, in steps that other statements survive (`transition`)
+                                                                         or whole, by a job (`whole_change`)
+
+Invariants:
+- The statement returns when every node uses the new version, and all its work is done.
+- After an error, the table is as it was.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeAlias
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.definitions.expressions import needs_session
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.catalog.catalog import key_of
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.draft import NotAtOnceError
+from dsdb.sql.catalog.jobs.claims import Claim
+from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
+from dsdb.sql.catalog.temporary import has_temporary
+from dsdb.sql.catalog.transition import Work, has_work, next_step
+from dsdb.sql.ddl.core.checks import check_changes
+from dsdb.sql.ddl.core.locks import add_to_draft, check_locked, commit_change
+from dsdb.sql.ddl.core.partition_rules import check_partition_change
+from dsdb.sql.ddl.core.plan import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
+from dsdb.sql.ddl.tables.online.chunks import BlockParts
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change, begin_whole_change, is_cancelled
+from dsdb.sql.ddl.tables.online.table_work import TableWork
+from dsdb.sql.ddl.tables.online.whole_change import statement_of
+from dsdb.sql.ddl.tables.row_types import follow_table_change, is_row_type_used
+from dsdb.sql.errors import NotNullViolationError, UnknownOutcomeError
+from dsdb.sql.ports.transactions import SpanScan
+from dsdb.sql.session.context.services import BlockNeededError, Execution, Services
+from dsdb.sql.session.state.result import Notice, Result
+from dsdb.sql.table.table_rows import rows_of
+
+SMALL_ROWS_MAX = 1_000
+"""Rows of a table on which a change at once may work.  Their entries fit into one commit, for which the table's writers wait."""
+
+
+class TableChange(msgspec.Struct, frozen=True):
+    """A change of one table.  old, new: its versions, the same if there is nothing to do; new has the version number of old.
+
+    reduced: the version at which a block begins its work, if not `old`: it lacks what is dropped, and has the new types.  altered: the
+    result, if a job is to run the statement in one transaction; `new` then only counts the indexes that it will create.
+    """
+
+    old: TableDescriptor
+    new: TableDescriptor
+    notices: tuple[Notice, ...] = ()
+    reduced: TableDescriptor | None = None
+    altered: TableDescriptor | None = None
+
+
+TableEdit: TypeAlias = Callable[[CatalogEditor], Awaitable[TableChange | tuple[Notice, ...]]]
+"""Finds the table in the catalogue, and returns its change, or only notices if IF [NOT] EXISTS leaves nothing to do.
+
+It may also add sequences, and change other tables, by the editor.
+"""
+
+
+class TableChangePlan:
+    """A planned change of one table."""
+
+    is_reading = False
+
+    def __init__(self, tag: str, edit: TableEdit, binder: StatementBinder) -> None:
+        self.is_writing = False
+        self._tag = tag
+        self._edit = edit
+        self._binder = binder
+
+    async def run(self, execution: Execution) -> Result:
+        """Change the table."""
+        if execution.is_in_block:
+            return await self._run_in_block(execution)
+        if execution.catalog.temporary_schema_id is not None:
+            editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+            found = await self._edit(editor)
+            is_temporary = isinstance(found, TableChange) and found.old.schema_id == execution.catalog.temporary_schema_id
+            if is_temporary or has_temporary(editor.changes, execution.catalog):
+                raise BlockNeededError
+        execution.release_catalog()
+        return await self._run_online(execution)
+
+    async def _run_in_block(self, execution: Execution) -> Result:
+        editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        try:
+            change = await edit_idle(self._edit, editor)
+        except BusyTableError as error:
+            await wait_idle(error.table, execution)
+            raise
+        if not isinstance(change, TableChange):
+            return Result(self._tag, notices=change)
+        works, versions = _all_work(change)
+        noted = _with_fills_noted(versions)
+        editor.replace_table(change.old, msgspec.structs.replace(noted, version=change.old.version + 1))
+        check_changes(editor, execution.session)
+        follow_table_change(change.old, versions[-1], editor, execution.session)
+        await add_to_draft(editor, execution)
+        binder = self._binder.for_catalog(execution.catalog)
+        if works:
+            # The work may take long, and must not delay other schema changes.
+            await execution.check_and_release_catalog()
+            self.is_writing = True
+            for table, work in works if await has_rows(change.old, execution) else ():
+                await TableWork(table, binder, execution.services, BlockParts(execution)).do(work)
+        return Result(self._tag, notices=change.notices)
+
+    async def _run_online(self, execution: Execution) -> Result:
+        services, session = execution.services, execution.session
+        notices: tuple[Notice, ...] = ()
+        found: SchemaJob | None = None
+        begun: SchemaJob | None = None
+
+        async def begin(editor: CatalogEditor) -> None:
+            nonlocal notices, found
+            found = None
+            change = await edit_idle(self._edit, editor)
+            if isinstance(change, TableChange) and is_row_type_used(change.old, change.new, editor.catalog):
+                raise BlockNeededError
+            if isinstance(change, TableChange) and (change.altered or change.new) != change.old:
+                check_partition_change(change.old, change.altered or change.new, editor)
+                await check_locked({**editor.changes, key_of(change.old): (change.old, change.altered or change.new)}, execution)
+            if isinstance(change, TableChange) and is_whole(change, self._binder.for_catalog(editor.catalog)):
+                if len(execution.parameters) > len(STATEMENT_VALUES):
+                    raise BlockNeededError  # another node could not run the statement
+                editor.clear()
+                notices, found = change.notices, begin_whole_change(editor, change.old, change.new, statement_of(execution), services)
+            elif isinstance(change, TableChange):
+                await _check_new_columns(change, services)
+                notices, found = change.notices, begin_change(editor, change.old, change.new, execution.text, services)
+            else:
+                notices = change
+
+        def committed() -> None:
+            nonlocal begun
+            begun = found
+            if found is None:
+                session.note_commit()
+
+        give_up_at = deadline_of(execution)
+        while True:
+            try:
+                await commit_change(begin, execution, committed)
+                break
+            except BusyTableError as error:
+                await wait_for_change(error.table, execution, give_up_at)
+            except BaseException as error:
+                if begun is None or not (is_cancelled() or isinstance(error, UnknownOutcomeError)):
+                    raise
+                break  # the job has begun, so it must be led to its end; it sees the cancellation itself
+        if begun is not None:
+            claim = Claim(begun, begun.node_id, services.begin)
+            await OnlineChange(claim, services, client=execution, committed=session.note_commit).run()
+        return Result(self._tag, notices=notices)
+
+
+def is_whole(change: TableChange, binder: StatementBinder) -> bool:
+    """Tell whether a change has no steps, or their work would depend on the session."""
+    return change.altered is not None or (has_work(change.old, change.new) and needs_session(change.old, change.new, binder))
+
+
+async def has_rows(table: TableDescriptor, execution: Execution) -> bool:
+    """Tell whether a table has rows in the open transaction.  Raises NotAtOnceError if they are too many for a change at once."""
+    is_at_once = execution.exclusion is not None
+    [rows] = await execution.txn.scan_many([SpanScan(rows_of(table).span, SMALL_ROWS_MAX + 1 if is_at_once else 1, only_keys=True)])
+    if is_at_once and len(rows) > SMALL_ROWS_MAX:
+        raise NotAtOnceError
+    return bool(rows)
+
+
+async def _check_new_columns(change: TableChange, services: Services) -> None:
+    """Raise NotNullViolationError if rows would lack a value in a new column, before others have to give one."""
+    known = {column.column_id for column in change.old.columns}
+    for column in change.new.columns:
+        if column.column_id in known or column.nullable or column.initial is not None or column.is_filling:
+            continue
+        if await services.begin().scan(rows_of(change.old).span, limit=1):
+            error = NotNullViolationError(f'column "{column.name}" of relation "{change.old.name}" contains null values')
+            error.table, error.column = change.old.name, column.name
+            raise error
+
+
+def _with_fills_noted(versions: Sequence[TableDescriptor]) -> TableDescriptor:
+    """Return the last of some versions that are not stored.  Reads of the past must know which columns the others have filled."""
+    table, filled = versions[-1], {column.column_id for each in versions for column in each.columns if column.is_filling}
+    columns = [msgspec.structs.replace(each, was_filled=True) if each.column_id in filled else each for each in table.columns]
+    return msgspec.structs.replace(table, columns=tuple(columns))
+
+
+def _all_work(change: TableChange) -> tuple[list[tuple[TableDescriptor, Work]], list[TableDescriptor]]:
+    """Return all work of a change, each with the version of the table that it works on, and the versions."""
+    found: list[tuple[TableDescriptor, Work]] = []
+    versions = [change.reduced or change.old]
+    while (step := next_step(versions[-1], change.new)) is not None:
+        found += [(versions[-1], work) for work in step.work]
+        versions.append(step.table)
+    return found, versions

@@ -1,0 +1,1 @@
+"""Users' types: enums, composite types, domains and ranges.  Start with `objects`."""

@@ -1,0 +1,1 @@
+"""Answers the functions that read the catalogue or the session.  Start with `reader`."""

@@ -1,0 +1,94 @@
+"""pg_get_indexdef(), pg_get_constraintdef() and the like: definitions as PostgreSQL spells them, which clients parse.
+
+    CREATE UNIQUE INDEX t_a ON public.t USING btree (a)
+    FOREIGN KEY (a) REFERENCES p(id) ON DELETE CASCADE
+
+Invariants:
+- PostgreSQL accepts them.  So they lack the buckets of hash indexes, and DESC in the keys of constraints.
+
+Not here: the statements that SHOW prints and dumps contain (`dsdb.sql.ddl.tables.text`).
+"""
+
+from msgspec.structs import replace
+
+from dsdb.sql.bind.definitions.showing.constraint_text import check_text, exclusion_text, foreign_key_text, key_constraint_text, timing_text
+from dsdb.sql.bind.stored.expression_printer import Style
+from dsdb.sql.bind.stored.printer import expression_text, parse_query
+from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_ids import rule_oid
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Index, full_name, relation_oid, short_name
+from dsdb.sql.pg_catalog.postgres.relation_view_rows import index_definition
+from dsdb.sql.pg_catalog.postgres.trigger_rows import constraint_definition
+from dsdb.sql.pg_catalog.postgres.type_rows import domain_check_definition
+from dsdb.sql.pg_catalog.reg_types import relation_id, write_object
+from dsdb.sql.text.names import quoted_name
+
+
+def get_indexdef(shown: CatalogView, oid: int, part: int = 0, is_pretty: bool = False) -> str | None:
+    """Answer pg_get_indexdef()."""
+    found = shown.index(oid)
+    return None if found is None else index_definition(shown, found, part, is_pretty)
+
+
+def get_constraintdef(shown: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
+    """Answer pg_get_constraintdef()."""
+    found = shown.row_constraint(oid)
+    if found is not None:
+        return _row_constraint(shown, *found, is_pretty)
+    index = shown.index(oid)
+    if index is None or not index.is_constraint:
+        return constraint_definition(shown, oid) or domain_check_definition(shown, oid, is_pretty=is_pretty)
+    return _key_constraint(shown, index, is_pretty)
+
+
+def get_viewdef(shown: CatalogView, view: int | str, pretty: bool | int = False) -> str | None:
+    """Answer pg_get_viewdef()."""
+    found = shown.relation(relation_id(shown, view) if isinstance(view, str) else view)
+    if not isinstance(found, TableDescriptor) or found.query is None:
+        return None
+    return f"{shown.display(is_pretty=pretty is not False).query(found)};"
+
+
+def get_ruledef(shown: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
+    """Answer pg_get_ruledef()."""
+    view = next((table for table in shown.tables() if table.query is not None and rule_oid(table) == oid), None)
+    if view is None:
+        return None
+    name = write_object(shown, "regclass", relation_oid(view))
+    if not is_pretty:
+        name = f"{quoted_name(shown.schema_name(view))}.{quoted_name(view.name)}"
+    return f'CREATE RULE "_RETURN" AS\n    ON SELECT TO {name} DO INSTEAD {get_viewdef(shown, relation_oid(view), is_pretty)}'
+
+
+def get_serial_sequence(shown: CatalogView, table: str, column: str) -> str | None:
+    """Return the name of the sequence that belongs to a column."""
+    relation = shown.relation(relation_id(shown, table))
+    if not isinstance(relation, TableDescriptor):
+        relation = shown.names.table(shown.parts_of(table))  # which says what else it is
+    found = shown.names.serial_sequence(relation, column)
+    return None if found is None else full_name(shown, found)
+
+
+def pretty_expressions(text: str) -> str:
+    """Return expressions of the catalogue, such as the keys of an index, with few parentheses."""
+    if text == "DEFAULT" or text.startswith("FOR VALUES "):
+        return text
+    return ", ".join([expression_text(each, Style.PRETTY) for each in parse_query(f"SELECT {text}").expressions])
+
+
+def _key_constraint(shown: CatalogView, found: Index, is_pretty: bool = False) -> str:
+    """Return the definition of a PRIMARY KEY, UNIQUE or EXCLUDE constraint."""
+    if found.index.exclusion:
+        return exclusion_text(found.table, found.index, shown.display(is_pretty=is_pretty)) + timing_text(found.index)
+    index = replace(found.index, columns=tuple([replace(part, descending=False) for part in found.index.columns]), other_nulls=())
+    return key_constraint_text(found.table, index, shown.display(), is_primary=found.is_primary or index.is_key) + timing_text(index)
+
+
+def _row_constraint(shown: CatalogView, table: TableDescriptor, found: CheckDescriptor | ForeignKeyDescriptor, is_pretty: bool) -> str:
+    """Return the definition of a CHECK constraint or a foreign key."""
+    ending = "" if found.is_valid else " NOT VALID"
+    if isinstance(found, CheckDescriptor):
+        return check_text(table, found, shown.display(is_pretty=is_pretty)) + ending
+    parent = table if found.parent_id == table.table_id else shown.catalog.table_by_id(found.parent_id)
+    assert parent is not None, "a parent table cannot be dropped alone"
+    return foreign_key_text(table, found, parent, short_name(shown, parent)) + ending

@@ -1,0 +1,108 @@
+"""Sizes of tables, indexes and databases, from those of their ranges.
+
+    ranges of the table alone       their size
+    ranges with several tables      an estimate from the table's statistics
+
+Invariants:
+- A size counts one replica, with all versions that time travel can read.  That of a database includes its tables' descriptors.
+- The rows of a table take whole blocks, and at least one.  Tools divide the size by a block's to get the ranges of ctids that they copy.
+"""
+
+import math
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_ids import descriptor_id
+from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
+from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, UndefinedObjectError
+from dsdb.sql.pg_catalog.catalog_view import CatalogView
+from dsdb.sql.pg_catalog.postgres.statistics_rows import BLOCK_BYTES, estimated_bytes
+from dsdb.sql.session.context.services import Execution
+from dsdb.storage.keys import EVERYTHING, Span, index_prefix, prefix_span, table_prefix
+
+_DEFAULT_TABLESPACE = 1663
+"""The oid of pg_default, whose size everybody may ask for."""
+
+
+async def range_sizes(execution: Execution) -> list[tuple[Span, int]]:
+    """Return the size of each range that answers, in bytes."""
+    # The estimates need statistics, which a table gets just after its load.
+    await execution.services.growth.wait_surveyed(list(execution.services.growth.awaited))
+    found = await execution.services.cluster.ranges(EVERYTHING)
+    return [(Span(info.start_key, info.end_key), info.size_bytes) for info in found if info.size_bytes is not None]
+
+
+def _within(shown: CatalogView, span: Span) -> int:
+    return sum(size for known, size in shown.range_sizes if span.start <= known.start and known.end <= span.end)
+
+
+def _rows_size(shown: CatalogView, table: TableDescriptor) -> int:
+    if table.is_view:
+        return 0
+    span = prefix_span(index_prefix(table.database_id, table.table_id, table.primary.index_id))
+    # Even a table that seems empty may have got rows since it was counted.
+    least = 0 if table.partition_key is not None else 1
+    return max(math.ceil((_within(shown, span) or estimated_bytes(shown, table)) / BLOCK_BYTES), least) * BLOCK_BYTES
+
+
+def _indexes_size(shown: CatalogView, oid: int) -> int | None:
+    table = shown.relation(oid)
+    if not isinstance(table, TableDescriptor):
+        return None
+    prefixes = [index_prefix(table.database_id, table.table_id, index.index_id) for index in table.indexes]
+    return sum(_within(shown, prefix_span(prefix)) for prefix in prefixes)
+
+
+def _relation_size(shown: CatalogView, oid: int, _: str = "main") -> int | None:
+    found = shown.relation(oid)
+    if found is not None:
+        return _rows_size(shown, found) if isinstance(found, TableDescriptor) and found.database_id else 0
+    index = shown.index(oid)
+    if index is None:
+        return None
+    # The rows of a table are in the index of its primary key, and count as the table's.
+    prefix = index_prefix(index.table.database_id, index.table.table_id, index.index.index_id)
+    return 0 if index.is_primary else _within(shown, prefix_span(prefix))
+
+
+def _total_size(shown: CatalogView, oid: int) -> int | None:
+    found = shown.relation(oid)
+    if not isinstance(found, TableDescriptor):
+        return _relation_size(shown, oid)
+    whole = _within(shown, prefix_span(table_prefix(found.database_id, found.table_id)))
+    return max(whole, (_relation_size(shown, oid) or 0) + (_indexes_size(shown, oid) or 0))
+
+
+def _database_size(shown: CatalogView, found: int | str) -> int:
+    database = shown.catalog.database(found) if isinstance(found, str) else shown.catalog.descriptor("database", descriptor_id(found))
+    if not isinstance(database, DatabaseDescriptor):
+        raise InvalidCatalogNameError(f'database "{found}" does not exist')
+    if not shown.access.has_role(READ_ALL_STATS):
+        shown.access.check_database(database)
+    tables = shown.catalog.tables(database.database_id)
+    rows = [
+        _within(shown, prefix_span(table_prefix(table.database_id, table.table_id))) or estimated_bytes(shown, table) for table in tables
+    ]
+    return sum(rows) + len(msgspec.msgpack.encode((database, tables)))
+
+
+def _tablespace_size(shown: CatalogView, found: int | str) -> int:
+    if isinstance(found, str) and found != "pg_default":
+        raise UndefinedObjectError(f'tablespace "{found}" does not exist')
+    oid = _DEFAULT_TABLESPACE if isinstance(found, str) else found
+    if oid != _DEFAULT_TABLESPACE and not shown.access.has_role(READ_ALL_STATS):
+        raise InsufficientPrivilegeError(f"permission denied for tablespace with OID {oid}")
+    return sum(size for _, size in shown.range_sizes)
+
+
+SIZE_FUNCTIONS: dict[str, Callable[..., Any]] = {
+    "pg_database_size": _database_size,
+    "pg_indexes_size": _indexes_size,
+    "pg_relation_size": _relation_size,
+    "pg_table_size": _relation_size,
+    "pg_tablespace_size": _tablespace_size,
+    "pg_total_relation_size": _total_size,
+}

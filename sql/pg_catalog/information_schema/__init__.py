@@ -1,0 +1,1 @@
+"""The rows of schema `information_schema`.  Start with `tables`."""

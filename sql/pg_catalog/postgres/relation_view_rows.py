@@ -1,0 +1,101 @@
+"""Rows of the views that list relations by name: pg_tables, pg_views, pg_matviews, pg_indexes and pg_sequences."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from dsdb.sql.bind.definitions.showing.constraint_text import index_text, key_text
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_ids import type_oid
+from dsdb.sql.catalog.options.operator_classes import shown_method
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.ddl.sequences import type_of_sequence
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, Wanted, full_name, short_name
+
+
+def user_tables(shown: CatalogView) -> Iterator[TableDescriptor]:
+    """Yield the tables and views that users have created."""
+    yield from (table for table in shown.tables() if not is_virtual(table))
+
+
+def table_rows(shown: CatalogView) -> Rows:
+    """Yield pg_tables."""
+    for table in user_tables(shown):
+        if table.query is None:
+            yield {
+                "schemaname": shown.schema_name(table),
+                "tablename": table.name,
+                "tableowner": shown.owner(table),
+                "hasindexes": bool(shown.indexes_of(table)),
+                "hasrules": False,
+                "hastriggers": table.has_triggers,
+                "rowsecurity": table.has_row_security,
+            }
+
+
+def view_rows(shown: CatalogView) -> Rows:
+    """Yield pg_views."""
+    for view in user_tables(shown):
+        if view.is_view:
+            yield _view(shown, view) | {"viewname": view.name, "viewowner": shown.owner(view)}
+
+
+def materialized_view_rows(shown: CatalogView) -> Rows:
+    """Yield pg_matviews."""
+    for view in user_tables(shown):
+        if view.is_materialized:
+            own: Fields = {"matviewname": view.name, "matviewowner": shown.owner(view), "ispopulated": view.is_populated}
+            yield _view(shown, view) | own | {"hasindexes": bool(shown.indexes_of(view))}
+
+
+def _view(shown: CatalogView, view: TableDescriptor) -> Fields:
+    return {"schemaname": shown.schema_name(view), "definition": f"{shown.display().query(view)};"}
+
+
+def index_rows(shown: CatalogView) -> Rows:
+    """Yield pg_indexes."""
+    for table in user_tables(shown):
+        for found in shown.indexes_of(table):
+            yield {
+                "schemaname": shown.schema_name(table),
+                "tablename": table.name,
+                "indexname": found.index.name,
+                "indexdef": index_definition(shown, found, 0, is_pretty=False),
+            }
+
+
+async def sequence_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
+    """Return pg_sequences.  last_value is NULL before the first value, and for users without a right to read it.  Raises PortError."""
+    rows: list[Fields] = []
+    for found in shown.wanted_relations(wanted, "sequencename"):
+        if isinstance(found, SequenceDescriptor):
+            may_read = bool(shown.access.rights(found) & (Right.SELECT | Right.USAGE))
+            last_value, is_called = await shown.execution.sequence_position(found) if may_read else (None, False)
+            rows.append(
+                {
+                    "schemaname": shown.schema_name(found),
+                    "sequencename": found.name,
+                    "sequenceowner": shown.owner(found),
+                    "data_type": type_oid(type_of_sequence(shown.catalog, found)),
+                    "start_value": found.start,
+                    "min_value": found.minimum,
+                    "max_value": found.maximum,
+                    "increment_by": found.increment,
+                    "cycle": found.is_cyclic,
+                    "cache_size": found.asked_cache,
+                    "last_value": last_value if is_called else None,
+                }
+            )
+    return rows
+
+
+def index_definition(shown: CatalogView, found: Index, part: int, is_pretty: bool) -> str:
+    """Return the statement that would create an index, or one part of its key if `part` is not 0."""
+    index, table, display = found.index, found.table, shown.display(is_pretty=is_pretty)
+    if part:
+        keys = [*index.columns][part - 1 : part]
+        expressions = {each.column_id: display.key(each.text, table) for each in index.expressions}
+        return key_text(table, keys[0], expressions).removesuffix(" DESC") if keys else ""
+    name = "ONLY " * (table.partition_key is not None) + (short_name if is_pretty else full_name)(shown, table)
+    return index_text(table, replace(index, buckets=0), f"{name} USING {shown_method(table, index)}", display)

@@ -1,0 +1,191 @@
+"""Keeps the rows of `pg_catalog` and `information_schema` between statements, and renews them where the catalogue has changed.
+
+    pg_attribute = part of table a + part of table b + … + the rest, which belongs to no relation
+
+A part is made when a statement first needs it.  Its producer sees the catalogue through a `Shown` that lists only the part's relation,
+and that notes what else the producer uses:
+
+    look-ups in the catalogue       the part serves every version in which they give the same results, also a transaction's draft
+    the user, or the search path    it serves only sessions that agree in these
+    the execution                   it shows the moment, and serves only this statement
+
+So a producer declares nothing, and its rows cannot be out of date.
+
+Invariants:
+- A lookup by a column that names a relation (`Layout.holders`) makes and checks no part of another relation.
+- Nothing that is kept holds a version of the catalogue in memory.
+"""
+
+import threading
+import weakref
+from collections.abc import Callable, Generator, Iterable, Sequence
+from itertools import islice
+from typing import Any, TypeAlias, TypeVar
+
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
+from dsdb.sql.pg_catalog.catalog_view import CatalogView, Relation, relation_oid
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX
+from dsdb.sql.session.context.services import Execution
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
+from dsdb.storage.datum import Datum
+
+T = TypeVar("T")
+PART_BYTES = 600
+VALUE_BYTES = 16
+"""Memory of a part without its rows, and of a value in a row.  Most values are shared with other rows."""
+PARTS_OF_STEP = 32
+Steps: TypeAlias = Generator[None, None, T]
+"""Work that yields wherever its caller should let other tasks run."""
+Producer: TypeAlias = Callable[[CatalogView], Iterable[Row]]
+"""Makes the rows of a table, for the objects that are shown."""
+_Lookups: TypeAlias = dict[tuple[str, tuple[object, ...] | None], object]
+"""What a catalogue has answered, by the name of a method and its arguments, or by that of an attribute and None."""
+_keeping = threading.Lock()
+"""Functions that the engine calls in its threads may make parts too."""
+
+
+class IndexedRows:
+    """Rows, with a hash index for each column that has been looked up."""
+
+    def __init__(self, rows: Sequence[Row]) -> None:
+        self.rows = rows
+        self._indexes: dict[int, dict[Datum, list[Row]]] = {}
+
+    def find(self, position: int, value: Datum) -> Sequence[Row]:
+        """Return the rows that have a value in a column."""
+        index = self._indexes.get(position)
+        if index is None:
+            index = {}
+            for row in self.rows:
+                index.setdefault(row[position], []).append(row)
+            self._indexes[position] = index
+        return index.get(value, ())
+
+
+class _Part(IndexedRows):
+    """The rows of one relation, or the rest, or all parts together.  lookups: None if it serves only one version of the catalogue."""
+
+    def __init__(self, rows: Sequence[Row], catalog: Catalog, relation: Relation | None, lookups: _Lookups | None) -> None:
+        super().__init__(rows)
+        self._relation, self._lookups = relation, lookups
+        self._checked = weakref.ref(catalog)
+        """The latest version that it is known to serve."""
+
+    def serves(self, catalog: Catalog, relation: Relation | None) -> bool:
+        """Tell whether a version of the catalogue, which has the relation, gives the same rows."""
+        if self._checked() is catalog:
+            return True
+        if self._lookups is None or (relation is not self._relation and relation != self._relation):
+            return False
+        for (name, arguments), noted in self._lookups.items():
+            found = getattr(catalog, name) if arguments is None else getattr(catalog, name)(*arguments)
+            if found is not noted and found != noted:
+                return False
+        self._checked = weakref.ref(catalog)
+        return True
+
+
+class _Recorder(Catalog):
+    """Stands for a catalogue, and notes all its answers.  Unlike a plan's `RecordingCatalog`, it leaves out no kind of look-up."""
+
+    def __init__(self, catalog: Catalog, lookups: _Lookups) -> None:
+        self._recording = (catalog, lookups)
+
+    def __getattribute__(self, name: str) -> Any:
+        if name.startswith("__"):
+            return object.__getattribute__(self, name)
+        catalog, lookups = object.__getattribute__(self, "_recording")
+        found = getattr(catalog, name)
+        if not callable(found):
+            lookups[name, None] = found
+            return found
+
+        def look_up(*arguments: object) -> object:
+            answer = lookups[name, arguments] = found(*arguments)
+            return answer
+
+        return look_up
+
+
+class CachedTable:
+    """A table as one statement sees it."""
+
+    def __init__(self, execution: Execution, table: TableDescriptor, produce: Producer) -> None:
+        self._execution, self._table, self._produce = execution, table, produce
+        self._shown = CatalogView(execution)
+        self._catalog, self._cache = execution.catalog, execution.services.catalog_rows
+        self._layout = layout_of(table)
+        self._is_one_part = self._layout.holders is None
+        self._parts: dict[int, IndexedRows] = {}
+        """Those that the statement has used, by the oid of their relation; 0 for the rest."""
+        self._is_momentary = False
+        """Whether one of them shows the moment."""
+        self._whole: IndexedRows | None = None if self._is_one_part else self._kept(None, self._context(), None)
+
+    def all(self) -> Steps[IndexedRows]:
+        """Return all rows."""
+        if self._is_one_part:
+            return (yield from self._part(None))
+        if self._whole is None:
+            rows: list[Row] = []
+            for number, relation in enumerate([*self._shown.relations(), None], start=1):
+                rows += (yield from self._part(relation)).rows
+                if number % PARTS_OF_STEP == 0:
+                    yield
+            self._whole = whole = _Part(rows, self._catalog, None, None)
+            if not self._is_momentary:
+                self._keep(None, self._context(), whole)
+        return self._whole
+
+    def find(self, position: int, value: Datum) -> Steps[Sequence[Row]]:
+        """Return the rows that have a value in a column."""
+        is_holder = self._whole is None and names_holder(self._layout, self._table.columns[position], value)
+        relations = self._shown.holders(value) if is_holder else None
+        if relations is None:
+            return (yield from self.all()).find(position, value)
+        rows: list[Row] = []
+        for relation in relations:
+            rows += [row for row in (yield from self._part(relation)).rows if row[position] == value]
+        return [*rows, *(yield from self._part(None)).find(position, value)]
+
+    def _part(self, relation: Relation | None) -> Steps[IndexedRows]:
+        oid = 0 if relation is None else relation_oid(relation)
+        part = self._parts.get(oid) or self._kept(oid, None, relation) or self._kept(oid, self._context(), relation)
+        self._parts[oid] = part = part or (yield from self._made(oid, relation))
+        return part
+
+    def _made(self, oid: int, relation: Relation | None) -> Steps[IndexedRows]:
+        lookups: _Lookups = {}
+        only = None if self._is_one_part else () if relation is None else (relation,)
+        shown = CatalogView(self._execution, _Recorder(self._catalog, lookups), only)
+        rows, made = list[Row](), iter(self._produce(shown))
+        while len(more := list(islice(made, SLICE_ROWS_MAX))) == SLICE_ROWS_MAX:
+            rows += more
+            yield
+        part = _Part(rows + more, self._catalog, relation, lookups)
+        self._execution.services.catalog_rows_made += len(part.rows)
+        if shown.moments:
+            self._is_momentary = True
+        else:
+            self._keep(oid, self._context() if shown.is_personal else None, part)
+        return part
+
+    def _context(self) -> object:
+        """Return all of the session that rows may depend on, unless they show the moment."""
+        session = self._execution.session
+        formats = map(session.settings.get, FORMAT_SETTINGS)
+        return session.user, session.current_user, session.search_path, self._catalog.temporary_schema_id, *formats
+
+    def _kept(self, oid: int | None, context: object, relation: Relation | None) -> _Part | None:
+        """Return a part that serves the statement.  oid: None for all parts together; context: None for one that any session can use."""
+        part: _Part | None = self._cache.get((self._table.table_id, self._shown.database_id, oid, context))
+        return part if part is not None and part.serves(self._catalog, relation) else None
+
+    def _keep(self, oid: int | None, context: object, part: _Part) -> None:
+        size = PART_BYTES + len(part.rows) * len(self._table.columns) * VALUE_BYTES
+        with _keeping:
+            self._cache.note_database(self._shown.database_id, self._catalog)
+            self._cache.keep((self._table.table_id, self._shown.database_id, oid, context), part, size)

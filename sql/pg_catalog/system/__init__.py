@@ -1,0 +1,1 @@
+"""The rows of schema `system`, which shows the cluster.  Start with `tables`."""
