@@ -1,4 +1,4 @@
-"""A short run of the crash loop.  `make crash MINUTES=60` runs it longer."""
+"""A short run of the crash loop.  `make crash ARGS="--minutes 60"` runs it longer."""
 
 from pathlib import Path
 

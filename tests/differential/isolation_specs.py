@@ -33,7 +33,7 @@ def chosen_specs(suite: Path, names: Sequence[str]) -> list[str]:
     """Return the named specs, or all that the suite has.  Raises NoScriptsError."""
     present = sorted(path.stem for path in (suite / "isolation").glob("*.spec"))
     if not (suite / "isolation.py").is_file() or not present:
-        raise NoScriptsError(f"{suite} has no isolation.py with specs in isolation/; name the folder by `make isolation SUITE=folder`")
+        raise NoScriptsError(f"{suite} has no isolation.py with specs in isolation/; name the folder by `make isolation ARGS=--suite=DIR`")
     missing = [name for name in names if name not in present]
     if missing:
         raise NoScriptsError(f"there is no spec {', '.join(missing)}; these exist: {', '.join(present)}")

@@ -8,7 +8,7 @@ The second way is needed because PostgreSQL itself prints some expressions other
     statements of a seed ─▶ PostgreSQL ── pg_dump --schema-only ─▶ `entries`  ═╗ must be equal (`compare`)
                         └─▶ dsdb ──────── pg_dump --schema-only ─▶ `entries`  ═╝
 
-Run more seeds than the tests do by `python -m tests.differential.pg_dump [--first 1] [--seeds 20]`.
+Run more seeds than the tests do by `python -m tests.differential.pg_dump [--seed 1] [--seeds 20] [--minutes 0]`.
 """
 
 import argparse
@@ -19,6 +19,7 @@ import re
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -127,9 +128,11 @@ def _differences(expected: dict[str, str], found: dict[str, str]) -> Iterator[st
 def main() -> int:
     """Compare the schemas of some seeds, and print the differences: `-` for PostgreSQL's lines, `+` for dsdb's."""
     parser = argparse.ArgumentParser(description=main.__doc__)
-    parser.add_argument("--first", type=int, default=1)
-    parser.add_argument("--seeds", type=int, default=20)
+    parser.add_argument("--seed", type=int, default=1, help="the first one")
+    parser.add_argument("--seeds", type=int, default=20, help="their least number")
+    parser.add_argument("--minutes", type=float, default=0.0, help="go on with more seeds for so long")
     options, count = parser.parse_args(), 0
+    seed, until = options.seed, time.monotonic() + options.minutes * 60
     with contextlib.ExitStack() as exits:
         postgres, tools = exits.enter_context(run_postgres()), installed_tools()[0]
         cluster = ProcessCluster(Path(exits.enter_context(tempfile.TemporaryDirectory())), nodes=1)
@@ -138,11 +141,12 @@ def main() -> int:
         tools.load(postgres, "CREATE ROLE root SUPERUSER LOGIN")
         for server in (postgres, node):
             tools.load(server, "".join([f"CREATE ROLE {name};" for name in ROLES]))
-        for seed in range(options.first, options.first + options.seeds):
+        while seed < options.seed + options.seeds or time.monotonic() < until:
             for difference in compare(Definitions(seed).make(), tools, make_conninfo(postgres, user="root"), node):
                 print(f"seed {seed}: {difference}\n", flush=True)
                 count += 1
-    print(f"{count} differences in {options.seeds} schemas")
+            seed += 1
+    print(f"{count} differences in {seed - options.seed} schemas")
     return int(count > 0)
 
 

@@ -42,7 +42,7 @@ def chosen_scripts(suite: Path, names: Sequence[str]) -> list[str]:
     """Return the named scripts, or all that the suite has.  Raises NoScriptsError."""
     present = sorted(path.stem for path in (suite / "regress" / "sql").glob("*.sql") if path.stem != "test_setup")
     if not (suite / "regress.py").is_file() or not present:
-        raise NoScriptsError(f"{suite} has no regress.py with scripts in regress/sql; name the folder by `make regress SUITE=folder`")
+        raise NoScriptsError(f"{suite} has no regress.py with scripts in regress/sql; name the folder by `make regress ARGS=--suite=DIR`")
     missing = [name for name in names if name not in present]
     if missing:
         raise NoScriptsError(f"there is no script {', '.join(missing)}; these exist: {', '.join(present)}")

@@ -1,6 +1,6 @@
 """Compares dsdb with PostgreSQL 15, split tables with whole ones, and the row executor with the engine, on generated queries.
 
-`make differential MINUTES=10` runs longer, with other seeds.
+`make differential ARGS="--minutes 10"` runs longer, with other seeds.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """One round of generated queries on an embedded node with small limits: all physical states of the tables, and equivalent queries.
 
-`make fuzz MINUTES=10` runs longer, on three nodes, and compares with PostgreSQL.
+`make fuzz ARGS="--minutes 10"` runs longer, on three nodes, and compares with PostgreSQL.
 """
 
 from __future__ import annotations

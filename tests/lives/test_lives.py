@@ -54,7 +54,7 @@ def servers() -> Iterator[Servers]:
 
 
 def report(life: Life) -> str:
-    """Return the first finding, with its script for `make lives REPLAY=file`."""
+    """Return the first finding, with its script for `make lives ARGS="--replay FILE"`."""
     return "\n".join(line for each in life.findings[:1] for line in (each.title, each.detail, *map(str, each.script)))
 
 

@@ -276,7 +276,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1, help="seed, or first seed of a search")
     parser.add_argument("--seconds", type=float, default=20.0, help="simulated time with faults")
     parser.add_argument(
-        "--search", type=float, metavar="MINUTES", help="run seeds one after another for so long, and print those that fail"
+        "--search", "--minutes", type=float, metavar="MINUTES", help="run seed after seed for so long, and print those that fail"
     )
     arguments = parser.parse_args()
     if arguments.search is not None:

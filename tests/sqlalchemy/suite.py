@@ -1,6 +1,6 @@
 """SQLAlchemy's own tests of dialects, against an embedded node.
 
-    make sqlalchemy-suite [TESTS="-k Reflection"]
+    make sqlalchemy-suite [ARGS="-k Reflection"]
 
 Not here: the quick tests of the dialect (`test_dialect`), which `make test` runs.
 """

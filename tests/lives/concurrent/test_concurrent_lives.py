@@ -31,7 +31,7 @@ def report(life: Life) -> str:
 def test_a_migration_beside_an_open_writer_loses_nothing(servers: Servers, seed: int, kind: str, mode: str) -> None:
     life = live(servers, seed, mode, migrations=1)
     assert not life.findings, report(life)
-    assert life.counts[kind], "the seed draws another migration now: choose one that fails with RELEASE=b55d6884"
+    assert life.counts[kind], "the seed draws another migration now: choose one that fails with --release b55d6884"
 
 
 @pytest.mark.parametrize("is_on_postgres", [False, True], ids=["dsdb", "PostgreSQL"])
