@@ -16,6 +16,8 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
+from tests.module_names import ModuleNames
+
 ROOT = Path(__file__).resolve().parent.parent
 
 FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
@@ -677,15 +679,27 @@ def text_is_finished(tree: Tree) -> Iterator[Fault]:
                     yield Fault(name, number, f"the path {found[0]}…", "derive it from the file's own place, or take it as an argument")
 
 
+def prose_names_modules_that_exist(tree: Tree) -> Iterator[Fault]:
+    """Modules and folders that docstrings and comments name exist.  The programs of releases are frozen, and exempt."""
+    sources = [source for source in tree.sources if not re.match(r"tests/released/[0-9a-f]{7}", source.path)]
+    rooms = [tree.root / room for room in ("dsdb", "tests", "bench", "docs")]
+    files = {path.relative_to(tree.root).as_posix() for room in rooms for path in room.rglob("*")}
+    libraries = {module.split(".")[0] for source in sources for _, module, _ in source.imports} - TOP_LEVEL
+    names = ModuleNames({source.module: "\n".join(source.lines) for source in sources}, files, libraries)
+    for source in sources:
+        for line, name in names.stale(source.module):
+            yield source.fault(line, f"there is no {name}", "name the module that has it now")
+
+
 LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
 HEADING = re.compile(r"^#+ (.*)", re.MULTILINE)
-NAMED_FILE = re.compile(r"`((?:dsdb|sql|storage|tests|bench|docs)/[\w./-]+\.(?:py|md|txt))`")
+NAMED_FILE = re.compile(r"`((?:dsdb|sql|storage|tests|bench|docs)/[\w./-]+)`")
 
 NAMED_TEST = re.compile(r"`([\w/]+\.py)::(\w+)`")
 
 
 def pages_name_what_is_there(tree: Tree) -> Iterator[Fault]:
-    """Links, headings, files and tests that README.md and docs/ name exist."""
+    """Links, headings, files, folders and tests that README.md and docs/ name exist."""
     for path in (tree.root / "README.md", *sorted((tree.root / "docs").rglob("*.md"))):
         name = path.relative_to(tree.root).as_posix()
         for number, line in enumerate(path.read_text().splitlines(), 1):
@@ -743,6 +757,7 @@ RULES: tuple[Rule, ...] = (
     pauses_read_snapshots,
     sets_are_sorted_before_use,
     text_is_finished,
+    prose_names_modules_that_exist,
     pages_name_what_is_there,
     the_top_level_is_complete,
 )

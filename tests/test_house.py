@@ -37,6 +37,7 @@ from tests.house_rules import (
     pages_name_what_is_there,
     pauses_read_snapshots,
     possessive_groups_are_guarded,
+    prose_names_modules_that_exist,
     read_tree,
     readers_know_only_ascii,
     sets_are_sorted_before_use,
@@ -147,6 +148,13 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     ),
     (text_is_finished, "docs/a.md", "TO" + "DO: write", 2),
     (text_is_finished, "bench/a.py", "path = '/ho" + "me/someone/x'", 2),
+    (prose_names_modules_that_exist, "dsdb/kv/a.py", "# See dsdb.kv.gone.", 2),
+    (prose_names_modules_that_exist, "dsdb/kv/a.py", "x = 1  # see dsdb/kv/gone.py", 2),
+    (prose_names_modules_that_exist, "dsdb/kv/a.py", 'gone = 1\n"""See `kv.gone`."""', 3),
+    (prose_names_modules_that_exist, "dsdb/kv/a.py", 'def f():\n    """Do it.\n\n    See `gone`."""', 5),
+    (prose_names_modules_that_exist, "dsdb/kv/a.py", "# See `a.Gone`.", 2),
+    (prose_names_modules_that_exist, "tests/a.py", "# See `gone.Class`.", 2),
+    (pages_name_what_is_there, "docs/a.md", "see `sql/gone`", 2),
     (pages_name_what_is_there, "docs/a.md", "see [this](b.md#part)", 2),
     (pages_name_what_is_there, "docs/a.md", "see [this](#part)", 2),
     (pages_name_what_is_there, "docs/a.md", "see `storage/gone.py`", 2),
@@ -160,6 +168,7 @@ import time
 from dsdb import __version__
 from dsdb.kv.ids import NodeId
 
+# See dsdb.flow.a, dsdb/flow/a.py, `flow`, `flow.a.A.f`, `inner`, `time.monotonic` and `system.ranges`.
 class A:
     '''An a.'''
     def f(self, ids: set[int], rng: random.Random):
@@ -212,6 +221,12 @@ def test_folders_that_import_each_other_are_found(tmp_path: Path) -> None:
     for text, count in (("", 0), ("import dsdb.sql.bind.one.a", 1)):
         (tmp_path / "sql/bind/other/b.py").write_text(text)
         assert len(list(sibling_folders_have_no_circle(read_tree(tmp_path)))) == count
+
+
+def test_the_table_in_the_docstring_of_a_folder_lists_its_entries(tmp_path: Path) -> None:
+    plant(tmp_path, "dsdb/kv/a.py", "gone = 1")
+    (tmp_path / "dsdb/kv/__init__.py").write_text('"""Requests.\n\n    a     the first\n    gone  the second\n"""')
+    assert [(fault.line, fault.what) for fault in prose_names_modules_that_exist(read_tree(tmp_path))] == [(4, "there is no gone")]
 
 
 def test_the_driver_may_import_a_node_inside_a_function(tmp_path: Path) -> None:

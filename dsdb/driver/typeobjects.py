@@ -1,6 +1,6 @@
 """PEP 249's type objects and constructors, and its optional attributes of connections.
 
-The type codes in `Cursor.description` are members of `dsdb.sql.types.sql_type.TypeName`.  A type object equals all type codes of its group.
+The type codes in `Cursor.description` are members of `types.type_name.TypeName`.  A type object equals all type codes of its group.
 """
 
 import datetime

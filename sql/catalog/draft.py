@@ -8,7 +8,7 @@ Invariants:
 - COMMIT fails if another transaction has changed a descriptor that the draft replaces, or taken a name that it needs.
 - Ids that a draft has taken are not reused, even if the transaction rolls back.
 
-Not here: publishing a draft (`leases`), and DDL statements (`execute.schema`).
+Not here: publishing a draft (`leases`), and DDL statements (`sql.ddl`).
 """
 
 from collections.abc import Collection, Iterable

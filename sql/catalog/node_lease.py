@@ -16,7 +16,7 @@ Invariants:
 - An idle node lets its lease expire, and writes nothing.  A node that stops removes it, once no statement can use it.
 
 Not here: changing the catalogue (`leases`), and how running statements move on to a version that does not concern them
-(`execute.catalog_moves`).
+(`session.context.catalog_moves`).
 """
 
 import itertools

@@ -101,7 +101,7 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     any_shape: EngineRule | None = None
     """The SQL for arrays that are not flat, if `engine` is not right for them.  By default it calls `evaluate` (`arrays.engine`)."""
     fold: FoldMaker | None = None
-    """Makes the Python function of an aggregate (`aggregates.folds`)."""
+    """Makes the Python function of an aggregate (`functions.folds`)."""
     elements: Callable[..., Iterable[Any]] | None = None
     """The Python function of a set-returning function (`sets`)."""
     has_effect: bool = False

@@ -9,7 +9,7 @@ Invariants:
 
 A Transaction and a StageRunner raise the errors at the end of this file, SqlErrors, or Cancelled.
 
-Not here: the interfaces to the cluster itself (`cluster_ports`).
+Not here: the interfaces to the cluster itself (`ports.cluster`).
 """
 
 import builtins
@@ -461,7 +461,7 @@ class StageRunner(Protocol):
     ) -> list[pa.Table] | None:
         """Read all rows of each scan from this node's replicas, as tables of at least one column for the query engine.
 
-        A last column named `storage.columnar.selected.SELECTED` marks the rows that exist; without it, all do.
+        A last column named `engine_scan.SELECTED` marks the rows that exist; without it, all do.
         Return None if this node cannot read them, or they exceed `bytes_max` together.  Raises PortError.
         """
 

@@ -14,7 +14,7 @@ Invariants:
 A session's task sets `ACCOUNT`.  All tasks and threads that it starts inherit it, so that no function has to pass it on.  A job keeps the
 account when the session has ended.
 
-Not here: the memory of the query engine, which has a limit of its own (`execute.engine`), and caches, which have fixed sizes.
+Not here: the memory of the query engine, which has a limit of its own (`duckdb.engine`), and caches, which have fixed sizes.
 """
 
 import sys

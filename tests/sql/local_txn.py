@@ -89,7 +89,7 @@ class LocalStore:
 
 
 class LocalReads:
-    """Implements `ports.UnrecordedReads`."""
+    """Implements `ports.transactions.UnrecordedReads`."""
 
     def __init__(self, spans: list[Span], aside: list[Span]) -> None:
         self._spans = spans
@@ -100,7 +100,7 @@ class LocalReads:
 
 
 class LocalTransaction:
-    """Implements `ports.Transaction` over the store."""
+    """Implements `ports.transactions.Transaction` over the store."""
 
     def __init__(self, store: LocalStore, read_ts: Timestamp | None = None, start_ts: Timestamp | None = None) -> None:
         self.store = store
@@ -454,7 +454,7 @@ def _leaf_engine() -> tuple[duckdb.DuckDBPyConnection, EngineFunctions]:
 
 
 class LocalRunner:
-    """Implements `ports.StageRunner`: scans the store directly, and runs a stage's SQL in an engine apart from the gateway's."""
+    """Implements `StageRunner`: scans the store directly, and runs a stage's SQL in an engine apart from the gateway's."""
 
     node_id = 1
 
@@ -513,7 +513,7 @@ class LocalRunner:
 
 
 class LocalCluster:
-    """Implements `ports.ClusterView` for one node."""
+    """Implements `ports.cluster.ClusterView` for one node."""
 
     def __init__(self, store: LocalStore) -> None:
         self._store = store

@@ -118,7 +118,7 @@ ROWS: dict[str, list[str]] = {
 
 
 class FixedCatalog:
-    """Implements `catalog.snapshot.CatalogSnapshot` for fixed tables."""
+    """Implements `catalog.port.CatalogSnapshot` for fixed tables."""
 
     version = 1
     lease_expiration: Any = None
@@ -168,7 +168,7 @@ CATALOG = FixedCatalog(USERS, ORDERS, KINDS, EMPTY)
 
 
 class TwoNodeRunner:
-    """Implements `ports.StageRunner` for two nodes: one has the odd rows, the other the even ones.  has_all: this node has all rows too."""
+    """Implements `StageRunner` for two nodes: one has the odd rows, the other the even ones.  has_all: this node has all rows too."""
 
     node_id = 1
 

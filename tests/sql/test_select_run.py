@@ -197,7 +197,7 @@ def test_a_query_is_gathered_after_its_exchange_fails(monkeypatch: pytest.Monkey
 
 
 class FailingRunner:
-    """Implements `ports.StageRunner`.  Its second leaf fails while the others wait forever."""
+    """Implements `ports.transactions.StageRunner`.  Its second leaf fails while the others wait forever."""
 
     def seen_rows(self, spans: object) -> int | None:
         return None

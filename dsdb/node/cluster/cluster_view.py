@@ -45,7 +45,7 @@ COUNT_S = 5.0
 
 
 class NodeClusterView:
-    """Implements `dsdb.sql.ports.transactions.ClusterView`."""
+    """Implements `dsdb.sql.ports.cluster.ClusterView`."""
 
     def __init__(
         self,

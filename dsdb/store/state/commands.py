@@ -133,7 +133,7 @@ class PrewriteCommand(msgspec.Struct, frozen=True, array_like=True, tag=8, gc=Fa
     """As in CommitCommand."""
     sequence: int = 0
     older: tuple[tuple[int, tuple[tuple[int, bytes | None], ...]], ...] = ()
-    """Positions in `keys`, ascending, whose intents keep earlier writes of the attempt, with these writes (`mvcc.Intent.older`)."""
+    """Positions in `keys`, ascending, whose intents keep earlier writes of the attempt, with these writes (`versions.Intent.older`)."""
     nothing: tuple[int, ...] = ()
     """Positions in `keys` whose intents hold no write any more."""
     replaced: tuple[BlockRows, ...] = ()

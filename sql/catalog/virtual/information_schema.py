@@ -3,7 +3,7 @@
 Invariants:
 - They show the tables of the session's database only, and contain all of PostgreSQL's columns, if only as NULLs.
 
-Not here: their rows (`execute.catalog_views.information_rows`).
+Not here: their rows (`pg_catalog.information_rows`).
 """
 
 from collections.abc import Sequence

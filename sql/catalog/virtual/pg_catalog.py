@@ -5,7 +5,7 @@ Invariants:
 - A table about something that dsdb lacks, such as pg_foreign_server, exists and is empty.
 - A user's table of the same name comes first, unless the schema is named.
 
-Not here: their rows (`execute.pg_catalog`), the oids of what users create (`object_ids`).
+Not here: their rows (`pg_catalog.postgres`), the oids of what users create (`object_ids`).
 """
 
 from collections.abc import Iterator

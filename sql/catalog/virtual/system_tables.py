@@ -1,13 +1,13 @@
 """The virtual tables of schema `system`, which show the state of the cluster.
 
     SELECT … FROM system.locks JOIN t ON …
-                  └ descriptor from this module ▸ rows collected before the engine runs (`execute.catalog_views.system_rows`)
+                  └ descriptor from this module ▸ rows collected before the engine runs (`pg_catalog.system_rows`)
 
 Invariants:
 - They are read-only, exist in every database, and are not stored in the catalogue.
 - A column keeps its name, type and position in all later versions; new columns come last.
 
-Not here: the source of the rows (`cluster_ports.ClusterView`).
+Not here: the source of the rows (`ports.cluster.ClusterView`).
 """
 
 import difflib

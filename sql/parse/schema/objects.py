@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 class Definition(msgspec.Struct, frozen=True, kw_only=True):
-    """A statement that changes the catalogue, and may be part of a transaction.  `execute.schema.objects.statements` plans it."""
+    """A statement that changes the catalogue, and may be part of a transaction.  `sql.ddl` plans it."""
 
     @property
     def tag(self) -> str:
