@@ -42,7 +42,7 @@ from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.routines.python.trust import untrusted_warnings
 from dsdb.sql.session.context.as_of import past_timestamp
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp
 

@@ -32,7 +32,7 @@ from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import DataCorruptedError, InvalidDataError, SqlError
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row

@@ -27,7 +27,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.ddl.dump import CreateStatement, of_tables
 from dsdb.sql.errors import DataCorruptedError, SqlError, UndefinedObjectError
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name

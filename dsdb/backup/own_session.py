@@ -6,9 +6,10 @@ from contextlib import asynccontextmanager
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backups import RestoreStep
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.statements.planning import StatementPlanner
 
 
 class OwnSession:
@@ -16,7 +17,7 @@ class OwnSession:
 
     def __init__(self, execution: Execution, database: str) -> None:
         user = execution.session
-        self._executor = StatementExecutor(execution.services)
+        self._executor = StatementExecutor(execution.services, StatementPlanner())
         self.state = SessionState(database=database, user=user.user)
         self.state.act_as(user.user, user.settings["role"], user.settings.role_ids, is_superuser=user.settings["is_superuser"] == "on")
 

@@ -63,7 +63,9 @@ from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.routines.python.trust import check_restored
 from dsdb.sql.sequences.counting import counting_of
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.counts import note_changed
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.sequence_calls import set_sequence
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.text.names import quoted_name
@@ -273,8 +275,8 @@ class Restore:
         for number, value in contents.next_values.items():
             sequence = execution.catalog.sequence_by_id(placing.ids.get(number, 0))
             if sequence is not None and ("sequence", sequence.sequence_id) in changes:
-                assert execution.own_sequences is not None, "within a transaction"
-                execution.own_sequences.begin(sequence, counting_of(sequence).before(value))
+                assert execution.attempt.own_sequences is not None, "within a transaction"
+                execution.attempt.own_sequences.begin(sequence, counting_of(sequence).before(value))
         self._new_ids = placing.ids
         roles: Mapping[int, RoleDescriptor | None] = self._roles or {old: catalog.role(name) for old, name in definitions.roles.items()}
         self._oids = NewOids(placing.ids, {number: role.role_id for number, role in roles.items() if role is not None})
@@ -345,10 +347,10 @@ class _Load:
                 if self._row_id_at is not None:
                     self._row_id_max = max(self._row_id_max, pc.max(batch.column(self._row_id_at)).as_py() or 0)
         self._count += changes.count
-        execution.note_changed(table, changes.count, changes.count)
+        note_changed(execution, table, changes.count, changes.count)
         identity = None if self._row_id_at is None else table.columns[self._row_id_at].identity
         if identity is not None and self._row_id_max and (sequence := execution.catalog.sequence_by_id(identity.sequence_id)):
-            await execution.set_sequence(sequence, self._row_id_max, is_called=True)
+            await set_sequence(execution, sequence, self._row_id_max, is_called=True)
 
     async def write_indexes(self, execution: Execution, *, is_block: bool) -> None:
         """Load the indexes as CREATE INDEX does: in the open transaction, or in many of their own.  Raises SqlErrors."""

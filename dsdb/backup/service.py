@@ -38,7 +38,7 @@ from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest, BackupStatement, ListBackupsStatement, RestoreStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.as_of import moment_of
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT

@@ -62,7 +62,7 @@ from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.as_of import past_timestamp
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp, from_milliseconds

@@ -14,7 +14,7 @@ from dsdb.node.cluster.node_directory import Directory
 from dsdb.oracle import OracleClient
 from dsdb.rpc import Method, MethodKind, NotSent, Peers, RpcError
 from dsdb.sql.ddl.core.lock_holders import session_locks
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.locks.keeper import Blocking
 from dsdb.sql.session.locks.lock_rows import SessionLock, Target
 from dsdb.sql.session.locks.session_locks import SessionLocks
@@ -31,7 +31,7 @@ ANSWER_S = 2.0
 """Time limit for its answer."""
 
 
-async def serve_session_locks(services: Services, table_ids: Sequence[int] | None) -> Sequence[SessionLock]:
+async def serve_session_locks(services: StatementServices, table_ids: Sequence[int] | None) -> Sequence[SessionLock]:
     """Return the table locks of this node's sessions."""
     return session_locks(services, table_ids)
 
@@ -41,7 +41,7 @@ class NodeLocks:
 
     def __init__(
         self,
-        services: Services,
+        services: StatementServices,
         peers: Peers,
         directory: Directory,
         store: Store,

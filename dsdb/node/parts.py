@@ -73,6 +73,7 @@ from dsdb.node.timestamps import DeferredTimestamps, SystemRange
 from dsdb.node.transport import RpcTransport
 from dsdb.node.trusted_code import trusted_code
 from dsdb.oracle import Issuer, OracleClient
+from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.ranges import Router
 from dsdb.rpc import Peers, Registry, RpcError, RpcServer
 from dsdb.rpc.server import Hello
@@ -83,9 +84,14 @@ from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.routines.invoke import call_routine
+from dsdb.sql.session.context.catalog_moves import CatalogUsers
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.statements.nested.runner import NestedStatements
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig
 from dsdb.tls.credentials import NodeCredentials
@@ -411,7 +417,13 @@ class NodeParts:
     def _wire_sql(self) -> None:
         """Create the statement executor, jobs and sessions."""
         self.backups = NodeBackups(self.identity.cluster_id)
-        self.services = services = Services(
+        planner = StatementPlanner(self._config.cache_bytes)
+        self.services = services = StatementServices(
+            call_routine=call_routine,
+            nested=NestedStatements(planner),
+            effects=EFFECTS,
+            run_job=lambda session, statement, job: self.executor.run_job(session, statement, job),
+            publishers=(publishers := PostgresPublishers()),
             catalogs=self.leases,
             begin=self.transactions.begin,
             runner=self.gatherer,
@@ -434,12 +446,13 @@ class NodeParts:
             sent_notifications_share=self.transactions.notifier.usage,
             commits=self.activity.commits,
         )
-        self.executor = StatementExecutor(services, self._config.cache_bytes)
+        self.leases.users = CatalogUsers(services)
+        self.executor: StatementExecutor = StatementExecutor(services, planner)
         leads, limits = partial(self.store.holds_lease, SYSTEM_RANGE), limits_of_node(self._config.query_bytes)
         self.schema_changes = SchemaChanges(services, self._clock, leads, self.tasks)
         self.change_feeds = ChangeFeeds(services, self._clock, leads, self.tasks)
         self.schedules = BackupSchedules(services, self.executor, self._clock, leads, self.tasks, self.events)
-        self.subscriptions = Subscriptions(services, self.executor, self._clock, leads, self.tasks, self.leases.absent_nodes)
+        self.subscriptions = Subscriptions(services, self.executor, publishers, self._clock, leads, self.tasks, self.leases.absent_nodes)
         self.row_ttl = RowTtlJobs(services, self.executor, self._clock, leads, self.tasks)
         version, roles = f"dsdb {__version__}", NodeRoles(self.leases, self.transactions, lambda: self.activity, self._clock)
         self.sessions = SessionServer(

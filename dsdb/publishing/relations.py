@@ -32,7 +32,8 @@ from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.pg_catalog.catalog_view import CatalogView
 from dsdb.sql.pg_catalog.functions.identities import row_with
 from dsdb.sql.pg_catalog.reg_types import write_object
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution, StatementServices
+from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.setting_values import Settings
 from dsdb.sql.table.table_rows import Row, picker, rows_of
@@ -48,7 +49,7 @@ _BUILT_IN_OIDS = 10_000
 class ValueForms:
     """How one consumer gets values and names.  settings: of its session; is_binary: it has asked for binary values."""
 
-    def __init__(self, services: Services, settings: Settings, *, is_binary: bool) -> None:
+    def __init__(self, services: StatementServices, settings: Settings, *, is_binary: bool) -> None:
         self._services, self._settings, self.is_binary = services, settings, is_binary
         self._execution: Execution
 
@@ -56,7 +57,7 @@ class ValueForms:
         """Bind and name objects by a version of the catalogue, in which the database had a name."""
         session = SessionState(database=database)
         session.change_setting("search_path", "")
-        self._execution = Execution(self._services, session, catalog, catalog, self._services.begin())
+        self._execution = Execution(self._services, session, Attempt(catalog, catalog), catalog, self._services.begin())
 
     def binder(self) -> StatementBinder:
         """Return a binder for stored expressions."""

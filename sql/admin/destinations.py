@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl, quote, unquote, urlsplit
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, change_feeds
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 
 _HOST = re.compile(r"[\w.%:-]+", re.ASCII)

@@ -21,7 +21,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.transfer.changefeeds import AlterFeedStatement, CreateFeedStatement, DropFeedStatement, FeedStatement
 from dsdb.sql.session.context.administration import check_superuser
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.types.sql_type import BOOL, INTERVAL

@@ -13,7 +13,7 @@ from dsdb.sql.catalog.predefined_roles import CHECKPOINT
 from dsdb.sql.errors import InsufficientPrivilegeError, UndefinedColumnError
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.ports.counters import Command, Progress
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 _NOTHING_TO_DO = Notice("VACUUM has nothing to do: old versions of rows are removed in the background")

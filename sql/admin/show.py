@@ -27,7 +27,7 @@ from dsdb.sql.pg_catalog.system.tables import job_rows, node_rows, replicas_text
 from dsdb.sql.ports.cluster import NO_NOTE, ProblemInfo, RangeInfo
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.administration import check_superuser
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import is_plain_setting
 from dsdb.sql.session.state.setting_kinds import OWN_SETTING, SETTINGS, SPELLINGS
@@ -269,7 +269,7 @@ async def _statements(_: ShowStatement, execution: Execution) -> _Table:
     """Return the statements that run now, except for this one, the oldest first."""
     described = [("pid", BIGINT), ("user_name", TEXT), ("database_name", TEXT), ("started_at", TIMESTAMPTZ), ("statement", TEXT)]
     found, missing = await execution.services.cluster.sessions()
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     running = sorted(
         (info for info in found if info.state == "active" and info.pid != execution.session.pid), key=lambda info: info.since_us
     )

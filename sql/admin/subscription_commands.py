@@ -48,7 +48,7 @@ from dsdb.sql.parse.transfer.subscriptions import SubscriptionStatement
 from dsdb.sql.ports.publishers import Publisher, SourceError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.context.administration import check_superuser
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
@@ -87,8 +87,7 @@ class SubscriptionPlan:
         await execution.check_and_release_catalog()
         command = _Command(self._statement, execution)
         await {"CREATE": command.create, "ALTER": command.alter, "DROP": command.drop}[self._statement.verb]()
-        if execution.services.wake_subscriptions is not None:
-            execution.services.wake_subscriptions()
+        execution.services.subscriptions_altered.set()
         return Result(self._statement.tag)
 
 
@@ -141,7 +140,7 @@ class _Command:
                     with trio.move_on_after(UNDO_S, shield=True), suppress(SourceError):
                         await publisher.drop_slot(row.slot_name)
                 raise
-        self._execution.notices.append(Notice(f'created replication slot "{row.slot_name}" on publisher'))
+        self._execution.attempt.notices.append(Notice(f'created replication slot "{row.slot_name}" on publisher'))
 
     async def _insert(self, row: Subscription, tables: Sequence[SubscribedTable], origin: Origin) -> None:
         async def insert() -> None:
@@ -222,7 +221,7 @@ class _Command:
         except UndefinedObjectError as error:
             if not self._statement.if_exists:
                 raise
-            self._execution.notices.append(Notice(f"{error.message}, skipping"))
+            self._execution.attempt.notices.append(Notice(f"{error.message}, skipping"))
             return
         if row.slot_name is not None:
             await self._drop_slot(row, row.slot_name)
@@ -249,7 +248,7 @@ class _Command:
             )
             raise
         done = f'dropped replication slot "{slot_name}" on publisher' if existed else f'the publisher has no slot "{slot_name}"'
-        self._execution.notices.append(Notice(done))
+        self._execution.attempt.notices.append(Notice(done))
 
     async def _published(self, publisher: Publisher, row: Subscription, *, copies: bool) -> list[SubscribedTable]:
         """Find the table of each one that the publications have."""
@@ -300,7 +299,7 @@ class _Command:
         return role.role_id
 
     def _warn(self, message: str) -> None:
-        self._execution.notices.append(Notice(message, "01000", "WARNING"))
+        self._execution.attempt.notices.append(Notice(message, "01000", "WARNING"))
 
 
 def _enabled(found: Progress) -> Subscription:

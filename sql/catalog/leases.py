@@ -363,7 +363,7 @@ class CatalogLeases(NodeLease):
         if exclusion is None:
             # The commit of a large transaction may take longer than nodes put off their renewals.
             return Promise(owner, tuple(sorted(table_ids))) if fenced and not txn.has_flushed and self.can_get_promises() else None
-        if txn.has_flushed or self.has_locks(exclusion.modes, exclusion.pid):
+        if txn.has_flushed or (self.users and self.users.has_locks(exclusion.modes, exclusion.pid)):
             raise NotAtOnceError
         table_ids.update(exclusion.modes)
         return Promise(owner, tuple(sorted(table_ids)), exclusion.modes, exclusion.pid) if table_ids or exclusion.keys else None

@@ -23,7 +23,7 @@ import itertools
 import math
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 import msgspec
 import trio
@@ -56,6 +56,19 @@ _BRIEF_PAUSES, _BRIEF_PAUSE_S = 25, 0.002
 """An answer waits so long for short statements.  After that the node also looks whether their leases have ended, or declines a promise."""
 
 T = TypeVar("T")
+
+
+class LeaseUsers(Protocol):
+    """The statements and transactions that use a node's lease."""
+
+    async def adopt(self, newest: Catalog) -> None:
+        """Prepare for the newest edition, before each renewal is stored and before each answer.  Never raises."""
+
+    def has_writers(self) -> bool:
+        """Tell whether open transactions have written.  The lease then stays, so that a schema change cannot overlook their locks."""
+
+    def has_locks(self, modes: Mapping[int, int], pid: int) -> bool:
+        """Tell whether a session has a lock that a `Promise` names."""
 
 
 class LeaseRow(msgspec.Struct, frozen=True, array_like=True):
@@ -114,12 +127,8 @@ class NodeLease:
         self._begin = transactions
         self._fresh_timestamp = fresh_timestamp
         self._on_catalog = on_catalog
-        self.before_lease: Callable[[Catalog], Awaitable[None]] | None = None
-        """Is awaited with the newest edition before each renewal is stored, and before each answer."""
-        self.has_writers: Callable[[], bool] = lambda: False
-        """Tells whether open transactions have written.  The lease then stays, so that a schema change cannot overlook their locks."""
-        self.has_locks: Callable[[Mapping[int, int], int], bool] = lambda locked, pid: False
-        """Tells whether a session has a lock that a `Promise` names."""
+        self.users: LeaseUsers | None = None
+        """The node sets it, because its statements need the leases first."""
         self._duration = from_milliseconds(duration_ms)
         self._duration_s = duration_ms / 1000
         self._stored: Catalog | None = None
@@ -270,8 +279,8 @@ class NodeLease:
             self._use_version(await load_catalog(txn, self._stored), now)
         catalog = self._current
         assert catalog is not None, "as loaded"
-        if self.before_lease is not None:
-            await self.before_lease(catalog)
+        if self.users is not None:
+            await self.users.adopt(catalog)
         self._forget_expired(now)
         row = LeaseRow(self._oldest_edition() // EDITIONS, Timestamp(now + self._duration))
         txn.put(lease_key(self.node_id), encode_lease(row))
@@ -310,7 +319,7 @@ class NodeLease:
         while True:
             await trio.sleep(pause_s)
             lags = self._row is not None and self._current is not None and self._row.version < self._current.version
-            if not self._is_used and not self._users and not lags and not self.has_writers():
+            if not self._is_used and not self._users and not lags and not (self.users and self.users.has_writers()):
                 continue
             try:
                 await self.renew()
@@ -376,7 +385,7 @@ class NodeLease:
         return None if self._declines(promise) else self._row
 
     def _declines(self, promise: Promise) -> bool:
-        return promise.locked is not None and self.has_locks(promise.locked, promise.pid)
+        return promise.locked is not None and self.users is not None and self.users.has_locks(promise.locked, promise.pid)
 
     async def _learn(self, notice: VersionNotice) -> None:
         """Give new statements the version of a notice, or a later one.  Raises PortError, SqlError."""
@@ -397,8 +406,8 @@ class NodeLease:
     async def _wait_unused_before(self, edition: int, *, is_patient: bool) -> bool:
         """Wait until no statement can read or commit under an earlier edition.  Without patience, return False after a short time."""
         for pauses in itertools.count():
-            if self.before_lease is not None and self._current is not None:
-                await self.before_lease(self._current)
+            if self.users is not None and self._current is not None:
+                await self.users.adopt(self._current)
             if self._oldest_edition() >= edition:
                 break
             if pauses < _BRIEF_PAUSES:

@@ -32,8 +32,8 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.databases import AlterDatabaseStatement, CreateDatabaseStatement, DatabaseFlags, DropDatabaseStatement
 from dsdb.sql.session.context.administration import end_sessions_of
+from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.context.replication_slots import existing_slots
-from dsdb.sql.session.context.services import Execution, Plan
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import SessionState
 
@@ -214,7 +214,7 @@ async def _check_idle(database: DatabaseDescriptor, execution: Execution) -> Non
         if not busy:
             return
         if not refuses:
-            execution.notices.append(
+            execution.attempt.notices.append(
                 Notice(f"{message}: the transaction of process {busy} will fail", ObjectInUseError.sqlstate, "WARNING")
             )
             return

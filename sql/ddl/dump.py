@@ -57,7 +57,8 @@ from dsdb.sql.ddl.tables.text import (
 from dsdb.sql.ddl.tables.triggers import trigger_texts
 from dsdb.sql.ddl.types.domains import Domain
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.sequence_calls import sequence_position
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import TEXT
@@ -134,7 +135,7 @@ async def create_statements(
     for sequence in writer.sequences:
         if past is None:
             execution.access.check(sequence.held, Right.SELECT)
-        last_value, is_called = await execution.sequence_position(sequence.held, past)
+        last_value, is_called = await sequence_position(execution, sequence.held, past)
         text = f"SELECT setval({quoted_text(relation_name(sequence.held, catalog))}, {last_value}, {str(is_called).lower()})"
         made.append(_statement("position", sequence, text, [writer.creator(sequence)]))
     return [*made, *writer.after_tables()]

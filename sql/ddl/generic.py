@@ -46,7 +46,7 @@ from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.alter_actions import Rename, SetLogged, SetOwner, SetParameters, SetRowSecurity, SetSchema, StorageAction
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentOnObject, DropObjects
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 
 _MISSING = (InvalidSchemaNameError, UndefinedFunctionError, UndefinedObjectError, UndefinedTableError)

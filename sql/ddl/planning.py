@@ -59,7 +59,7 @@ from dsdb.sql.parse.schema.text_rules import CollationStatement, CreateConfigura
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CompositeStatement, CreateRangeType, CreateTypeStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
-from dsdb.sql.session.context.services import Plan
+from dsdb.sql.session.context.execution import Plan
 
 DdlCommand: TypeAlias = (
     Definition

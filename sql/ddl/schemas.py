@@ -25,7 +25,7 @@ from dsdb.sql.ddl.core.plan import DdlPlan, Edit
 from dsdb.sql.errors import DuplicateSchemaError, FeatureNotSupportedError, ReservedNameError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.databases import CreateSchemaStatement
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.session_state import SessionState
 

@@ -32,7 +32,8 @@ from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement, SequenceOptions
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.sequence_calls import sequence_position, settle_sequence
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
@@ -137,7 +138,7 @@ class AlterSequencePlan:
             if not self._statement.if_exists:
                 raise
             return Result("ALTER SEQUENCE", notices=(Notice(f'relation "{name[-1]}" does not exist, skipping'),))
-        position = await execution.settle_sequence(known)
+        position = await settle_sequence(execution, known)
 
         async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
             names = names_of(editor.catalog, execution.session)
@@ -216,7 +217,7 @@ async def sequence_rows(execution: Execution) -> list[Row]:
         kind = "UNLOGGED SEQUENCE" if sequence.is_unlogged else "SEQUENCE"
         create = f"CREATE {kind} {quoted_name(sequence.name)} {options_text(sequence)}".rstrip()
         may_read = bool(execution.access.rights(sequence) & (Right.SELECT | Right.USAGE))
-        last_value, is_called = await execution.sequence_position(sequence) if may_read else (None, None)
+        last_value, is_called = await sequence_position(execution, sequence) if may_read else (None, None)
         owner = (None if table is None else table.name, None if column is None else column.name)
         rows.append((sequence.name, create, last_value, is_called, *owner))
     return rows

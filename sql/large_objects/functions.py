@@ -14,8 +14,8 @@ from dsdb.sql.errors import InvalidParameterError, NumericOutOfRangeError, Objec
 from dsdb.sql.functions.sessions.large_objects import COMMENT
 from dsdb.sql.large_objects import pages
 from dsdb.sql.large_objects.store import Store, open_store
-from dsdb.sql.session.context.services import Execution
-from dsdb.sql.session.state.nesting import OpenObject
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import OpenObject
 from dsdb.storage.datum import Datum
 
 DESCRIPTORS_MAX = 10_000

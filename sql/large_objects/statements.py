@@ -15,7 +15,7 @@ from dsdb.sql.large_objects.store import LargeObject, Store, every_object, open_
 from dsdb.sql.parse.rights.grants import GrantOnLargeObjects, OwnedStatement
 from dsdb.sql.parse.rights.roles import DropRoleStatement
 from dsdb.sql.parse.schema.large_objects import AlterLargeObject, CommentOnLargeObject, LargeObjectStatement
-from dsdb.sql.session.context.services import BlockNeededError, Execution, Plan
+from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
 from dsdb.sql.session.state.result import Result
 
 
@@ -126,7 +126,7 @@ class DropRolePlan:
             if (table := stored_table(catalog, database.database_id, OBJECTS)) is None:
                 continue
             # In the statement's own transaction, each new object would be a conflict.
-            is_own = table.table_id in execution.written or (transaction is not None and table.table_id in transaction.written)
+            is_own = table.table_id in execution.attempt.written or (transaction is not None and table.table_id in transaction.written)
             async with aclosing(every_object(table, execution.txn if is_own else execution.services.begin())) as objects:
                 async for held in objects:
                     _check_unnamed(roles, held, database.name)

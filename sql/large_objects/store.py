@@ -25,9 +25,9 @@ from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.execute.calls.own_settings import own_settings
 from dsdb.sql.ports.transactions import DeadlineExceededError, Transaction
 from dsdb.sql.session.context.advisory_locks import ADVISORY_FUNCTIONS
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.context.table_locks import present_catalog
-from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import OID, TEXT, array_of
@@ -104,7 +104,7 @@ async def every_object(table: TableDescriptor, txn: Transaction) -> AsyncGenerat
 def open_store(execution: Execution) -> Iterator["Store"]:
     """Act on the large objects of the session's database, for its present user."""
     root = execution.root
-    nesting = root.nesting = root.nesting or Nesting()
+    nesting = root.attempt.nesting = root.attempt.nesting or Nesting()
     store = Store(Frame(execution, nesting, ROUTINE))
     with own_settings(execution, ROUTINE.routine, nesting):
         yield store

@@ -54,7 +54,7 @@ from dsdb.sql.ddl.tables.objects import TablePart, relation_object, tables_of
 from dsdb.sql.ddl.types.domains import DomainConstraint
 from dsdb.sql.ddl.types.enums import Enum
 from dsdb.sql.resources.sized_cache import SizedCache
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.text.names import NAME_BYTES_MAX, checked_name_parts, quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType

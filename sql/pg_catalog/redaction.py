@@ -10,7 +10,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.ports.cluster import JobInfo
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 
 HIDDEN = "<insufficient privilege>"
 

@@ -27,7 +27,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Relation, relation_oid
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 from dsdb.storage.datum import Datum

@@ -24,7 +24,7 @@ from dsdb.sql.pg_catalog.postgres.tables import catalog_rows, fetched_rows, is_f
 from dsdb.sql.pg_catalog.reg_types import read_object
 from dsdb.sql.pg_catalog.row_cache import CachedTable, IndexedRows, Steps
 from dsdb.sql.pg_catalog.system.tables import system_rows
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 

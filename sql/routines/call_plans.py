@@ -14,7 +14,7 @@ from dsdb.sql.parse.session.calls import DoStatement
 from dsdb.sql.routines.invoke import call_routine
 from dsdb.sql.routines.languages import check_body, language_named
 from dsdb.sql.routines.python.trust import check_author
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.types.sql_type import VOID
 
@@ -64,7 +64,8 @@ class DoPlan:
         """Run the block."""
         execution.access.check_language(self._routine.language)
         check_author(self._routine.language, execution)
-        execution.own_block = self._routine
+        if execution.outermost is None:
+            execution.attempt.own_block = self._routine
         await check_body(self._routine, execution)
         await call_routine(execution, RoutineCall(self._routine, (), VOID), ())
         return Result("DO")

@@ -15,10 +15,9 @@ from dsdb.sql.errors import StatementTooComplexError
 from dsdb.sql.execute.calls.frame import Frame, TriggerEvent
 from dsdb.sql.execute.calls.own_settings import own_settings
 from dsdb.sql.routines.languages import Body, language_named
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
-from dsdb.sql.session.state.nesting import Nesting
-from dsdb.sql.session.state.pace import PAUSE_COST
 from dsdb.storage.datum import Datum
 
 DEPTH_MAX = 500
@@ -33,17 +32,17 @@ CALL_WORK = 10
 
 async def call_routine(execution: Execution, call: RoutineCall, arguments: Sequence[Datum], trigger: TriggerEvent | None = None) -> Any:
     """Return what `Body.run` does.  The caller has checked the right to execute.  Raises SqlErrors, and the errors of statements."""
-    routine, root = call.routine, execution.outermost or execution
+    routine, attempt = call.routine, execution.attempt
     if routine.is_strict and None in arguments:
         return [] if routine.returns_set else None
-    nesting = root.nesting
+    nesting = attempt.nesting
     if nesting is None:
-        nesting = root.nesting = Nesting()
+        nesting = attempt.nesting = Nesting()
     if nesting.depth >= DEPTH_MAX:
         raise StatementTooComplexError("stack depth limit exceeded", hint=f"At most {DEPTH_MAX} calls of functions can be nested.")
-    root.pace.work += CALL_WORK
-    if root.pace.work >= PAUSE_COST:
-        await root.pace.pause()
+    attempt.work += CALL_WORK
+    if attempt.work >= PAUSE_COST:
+        await attempt.pause()
     body, frame = (
         _compiled(execution, call, trigger),
         Frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs),

@@ -9,7 +9,7 @@ from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.routines.plpgsql import body as plpgsql
 from dsdb.sql.routines.python import language as python
 from dsdb.sql.routines.sql_bodies import SqlBody, check_sql
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.datum import Datum
 
 

@@ -22,7 +22,7 @@ from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.session.transactions import TransactionStatement
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType, row_of

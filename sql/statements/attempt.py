@@ -19,8 +19,8 @@ from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, Transa
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import are_heavy, mark_statement, run_in_thread
 from dsdb.sql.session.context.as_of import check_rows_stayed, is_of_past
+from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, check_unfenced, finish_error, translate_errors
-from dsdb.sql.session.context.services import BlockNeededError, Execution, Plan
 from dsdb.sql.session.context.setting_changes import MissingRoleError
 from dsdb.sql.session.context.table_locks import take_implicit
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
@@ -100,7 +100,7 @@ async def run_attempt(
         execution.release_catalog()
         execution.services.movable.pop(execution, None)
         session.caller.reader = None
-    is_plain = result.batches is None and not result.notices and not execution.notices
+    is_plain = result.batches is None and not result.notices and not execution.attempt.notices
     return cached, result if is_plain else _for_client(result, execution, catalog)
 
 
@@ -121,8 +121,8 @@ async def finish_statement(cached: CachedPlan, execution: Execution) -> None:
         await run_queue(execution)
     if execution.is_in_block and execution.txn.is_full:
         await execution.flush()
-    if execution.held.fences or execution.session.locks.claims or execution.services.watches.by_table:
-        await _check_tables_again(cached, execution, execution.held)
+    if execution.attempt.held.fences or execution.session.locks.claims or execution.services.watches.by_table:
+        await _check_tables_again(cached, execution, execution.attempt.held)
 
 
 async def enter_tables(cached: CachedPlan, execution: Execution) -> None:
@@ -166,19 +166,19 @@ async def _check_tables_again(cached: CachedPlan, execution: Execution, catalog:
 async def _note_failure(error: Exception, planner: StatementPlanner, execution: Execution, statement: ParsedStatement) -> None:
     """Deal with the error that ends an attempt.  Raises another one if the statement must be repeated."""
     if isinstance(error, UnknownLayoutError):
-        await _retry_unknown_layout(error, execution, execution.held)
+        await _retry_unknown_layout(error, execution, execution.attempt.held)
     elif isinstance(error, SqlError):
         await _fail(error, execution, statement)
-    elif execution.nesting is not None and execution.plan is not None:
+    elif execution.attempt.nesting is not None and execution.plan is not None:
         planner.needing_blocks.add(execution.plan)
 
 
 async def _fail(error: SqlError, execution: Execution, statement: ParsedStatement) -> None:
     """Complete an error for the client, and audit it.  Raises DeadlineExceededError if the statement must be repeated instead."""
-    if await _is_of_old_catalog(error, execution, execution.leased):
+    if await _is_of_old_catalog(error, execution, execution.attempt.leased):
         raise DeadlineExceededError("the catalogue's lease has run out") from error
     finish_error(error, execution.catalog, execution.access)
-    error.notices = [notice for notice in execution.notices if execution.session.shows(notice.severity)]
+    error.notices = [notice for notice in execution.attempt.notices if execution.session.shows(notice.severity)]
     audit = execution.services.audit
     # A change at once that fails runs again in the usual way.
     if audit is not None and audit.is_on and not execution.is_replay and execution.exclusion is None:
@@ -196,8 +196,10 @@ async def _retry_unknown_layout(error: UnknownLayoutError, execution: Execution,
 
 def _for_client(result: Result, execution: Execution, catalog: Catalog) -> Result:
     """Give a result the notices that the session shows, and translate the errors of rows that are still to come."""
-    if result.notices or execution.notices:
-        result.notices = tuple([notice for notice in (*result.notices, *execution.notices) if execution.session.shows(notice.severity)])
+    if result.notices or execution.attempt.notices:
+        result.notices = tuple(
+            [notice for notice in (*result.notices, *execution.attempt.notices) if execution.session.shows(notice.severity)]
+        )
     if result.batches is not None:
         result.batches = translate_errors(result.batches, catalog, execution.access)
     return result

@@ -12,7 +12,7 @@ from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.audit import AuditSink
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 
 TEXT_CHARS_MAX = 10_000
 READ, WRITE = "read", "write"
@@ -23,8 +23,10 @@ def note_statement(audit: AuditSink, execution: Execution, statement: ParsedStat
     if catalog_change(statement) is not None:
         _note(audit, execution, "change", "ok")
         return
-    tables = [execution.catalog.table_by_id(table_id) for table_id in sorted({*table_ids, *execution.written})]
-    uses = [(WRITE if table.table_id in execution.written else READ, table) for table in tables if table is not None and table.audited]
+    tables = [execution.catalog.table_by_id(table_id) for table_id in sorted({*table_ids, *execution.attempt.written})]
+    uses = [
+        (WRITE if table.table_id in execution.attempt.written else READ, table) for table in tables if table is not None and table.audited
+    ]
     kinds = {kind for kind, table in uses if kind in table.audited}
     for kind in sorted(kinds):
         _note(audit, execution, kind, "ok")

@@ -8,7 +8,8 @@ from dsdb.sql.catalog.temporary import NO_OBJECTS, TemporaryRows, discard, is_li
 from dsdb.sql.errors import ActiveTransactionError, SqlError
 from dsdb.sql.parse.session.settings import Discarded, DiscardStatement
 from dsdb.sql.ports.transactions import PortError
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 

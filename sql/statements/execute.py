@@ -27,7 +27,8 @@ from dsdb.sql.parse.session.calls import ExecuteStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution, StatementServices
+from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.planning import parameter_converters
@@ -55,7 +56,7 @@ class PreparedCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def resolve_execute(
-    services: Services, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]
+    services: StatementServices, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]
 ) -> PreparedCall | None:
     """Return the prepared statement that an EXECUTE calls, with its parameters; None for any other statement.
 
@@ -97,7 +98,7 @@ def _signature(column: ResultColumn) -> tuple[str, TypeName]:
 
 
 async def _arguments(
-    services: Services,
+    services: StatementServices,
     session: SessionState,
     statement: ParsedStatement,
     call: ExecuteStatement,
@@ -128,7 +129,10 @@ async def _arguments(
     ]
     values += (began, now, session.caller.number)
     # Arguments such as 't'::regclass read the catalogue.
-    reader, session.caller.reader = session.caller.reader, StatementReader(Execution(services, session, catalog, catalog, services.begin()))
+    reader, session.caller.reader = (
+        session.caller.reader,
+        StatementReader(Execution(services, session, Attempt(catalog, catalog), catalog, services.begin())),
+    )
     try:
         return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, wanted))
     finally:

@@ -22,7 +22,8 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.session.context.services import Execution, Plan, Services
+from dsdb.sql.session.context.execution import Execution, Plan
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.storage.datum import Datum
@@ -107,7 +108,7 @@ class NextRuns:
         """Run the plan once.  Return False, without an effect, if it fails."""
         execution, txn = self._execution, self._execution.txn
         execution.parameters, execution.queue = parameters, None
-        notices = len(execution.notices)
+        notices = len(execution.attempt.notices)
         # The first run needs no savepoint, because its failure is that of the statement.
         mark = txn.savepoint() if self._runs else None
         try:
@@ -118,12 +119,12 @@ class NextRuns:
             if mark is None:
                 raise
             txn.rollback_to(mark)
-            del execution.notices[notices:]
+            del execution.attempt.notices[notices:]
             return False
         finally:
             if mark is not None:
                 txn.release(mark)
-        execution.notices[notices:notices] = result.notices
+        execution.attempt.notices[notices:notices] = result.notices
         self._runs, self._rows = self._runs + 1, self._rows + (result.row_count or 0)
         self._command = self._command or result.tag.rpartition(" ")[0]
         return True

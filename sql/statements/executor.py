@@ -20,7 +20,6 @@ Not here: time limits and cancellation, which the session handles.
 import math
 import re
 from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
-from functools import partial
 
 import trio
 
@@ -47,7 +46,6 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.plans.fetched_rows import FetchedRows
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.large_objects.functions import call_function
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement, DoStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement
@@ -62,15 +60,15 @@ from dsdb.sql.ports.transactions import (
     WriteBlockedError,
 )
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX
-from dsdb.sql.routines.invoke import call_routine
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.context.as_of import past_timestamp
-from dsdb.sql.session.context.catalog_moves import adopt
 from dsdb.sql.session.context.counts import count_error, count_transaction, report_committed
+from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan, StatementServices
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
-from dsdb.sql.session.context.services import BlockNeededError, Execution, Plan, Services
+from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.open_transaction import TransactionJob
 from dsdb.sql.session.state.result import Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import run_attempt
@@ -80,7 +78,6 @@ from dsdb.sql.statements.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.executemany import may_run_together
 from dsdb.sql.statements.nested.computed import computer
 from dsdb.sql.statements.nested.procedure_run import ProcedureRun
-from dsdb.sql.statements.nested.runner import NestedStatements
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.at_once import run_at_once
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
@@ -107,17 +104,11 @@ _OF_DISKS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 class StatementExecutor:
     """Runs the statements of all sessions of a node."""
 
-    def __init__(self, services: Services, cache_bytes: int = 0) -> None:
-        """cache_bytes: as for `StatementPlanner`."""
+    def __init__(self, services: StatementServices, planner: StatementPlanner) -> None:
         self._services = services
-        self._planner = StatementPlanner(cache_bytes)
+        self._planner = planner
         self._transactions = SessionTransactions(services, self._planner)
         computed_calls.COMPUTERS[:] = [computer]
-        services.nested, services.call_routine = NestedStatements(self._planner), call_routine
-        services.call_large_objects = call_function
-        services.catalogs.before_lease, services.catalogs.has_writers = partial(adopt, services), services.watches.has_writers
-        services.catalogs.has_locks = services.watches.has_locks
-        services.run_alone = self._transactions.run_alone
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
 
@@ -220,8 +211,10 @@ class StatementExecutor:
             try:
                 catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
                 session.transaction_id = None
-                session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
-                execution.calls, execution.is_retry, execution.began = calls, has_conflicted, began
+                session.statement_txn, execution = (
+                    txn,
+                    Execution(services, session, Attempt(catalog, catalog, calls, has_conflicted, began), catalog, txn),
+                )
                 try:
                     return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
                 except BaseException as error:
@@ -258,6 +251,10 @@ class StatementExecutor:
         """Tell whether the next runs of a statement may share its transaction.  Not under a time limit, which is meant for one run."""
         is_plain = session.commits_runs_together and not session.settings.statement_timeout_ms and statement.as_of is None
         return is_plain and may_run_together(statement, self._services)
+
+    async def run_job(self, session: SessionState, statement: ParsedStatement, job: TransactionJob) -> Result:
+        """See `JobRunner`."""
+        return await self._transactions.run_alone(session, statement, (), job)
 
     def cursor_of(self, result: Result) -> Cursor:
         """Return a cursor over the rows of a result, for a client that reads them in steps."""
@@ -377,7 +374,7 @@ async def _commit_with_channels(execution: Execution, plan: Plan) -> None:
         await notify_alone(execution.session, execution.services, execution.txn)
 
 
-async def _renew_lease(services: Services, txn: Transaction) -> None:
+async def _renew_lease(services: StatementServices, txn: Transaction) -> None:
     """Renew the catalogue's lease for another attempt.  Raises CannotConnectNowError, soon if the last attempt has waited out an outage."""
     with trio.move_on_after(_RENEW_AFTER_OUTAGE_S if txn.has_waited_long else math.inf) as waiting:
         await services.catalogs.renew()
@@ -389,14 +386,14 @@ async def _commit_writes(execution: Execution) -> None:
     await execution.txn.wait_for_large()
     if execution.txn.has_flushed:
         # It has run for long, so the lease may have expired, or expire soon.
-        await execution.services.catalogs.renew(execution.services.clock() - execution.began)
-    if not execution.holds_catalog and execution.written:
+        await execution.services.catalogs.renew(execution.services.clock() - execution.attempt.began)
+    if not execution.holds_catalog and execution.attempt.written:
         await _hold_catalog_again(execution)
-    locks, execution.is_committing = execution.session.locks, True
+    locks, execution.attempt.is_committing = execution.session.locks, True
     while True:
         if execution.txn.relies_on_locks:
             await execution.txn.confirm_locks()
-        catalog = execution.leased
+        catalog = execution.attempt.leased
         deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
         try:
             ts = await execution.txn.commit(deadline=deadline, may_wait=False)
@@ -405,7 +402,9 @@ async def _commit_writes(execution: Execution) -> None:
             execution.has_locked = True
         await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
     session = execution.session
-    execution.services.commits.add((ts, session.login_user, session.pid, dict.fromkeys(execution.written, shortened(execution.text))))
+    execution.services.commits.add(
+        (ts, session.login_user, session.pid, dict.fromkeys(execution.attempt.written, shortened(execution.text)))
+    )
     report_committed(session, execution.services)
     session.note_commit()
 
@@ -415,12 +414,13 @@ async def _hold_catalog_again(execution: Execution) -> None:
 
     Schema changes have not waited for the write meanwhile, so its rows may lack a new index, constraint or trigger.
     """
-    catalogs, used = execution.services.catalogs, execution.held
-    execution.held = present = execution.session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
-    execution.holds_catalog, execution.moves = True, None
+    catalogs, used = execution.services.catalogs, execution.attempt.held
+    present = execution.session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+    execution.holds_catalog = True
+    execution.attempt.rebase(present)
     if present.edition != used.edition:
         try:
-            check_used(execution.used_tables, execution.written, used, present)
+            check_used(execution.used_tables, execution.attempt.written, used, present)
         except OutdatedTableError as error:
             raise DeadlineExceededError("a table was changed while the statement wrote many rows") from error
 
@@ -436,6 +436,3 @@ def _given_up(statement: ParsedStatement, attempts: int, blocked_s: float) -> Se
     return SerializationError(
         f"could not serialize access: {tables} changed by others at each of {attempts} attempts", hint="Run the statement again."
     )
-
-
-__all__ = ["ATTEMPTS_MAX", "StatementExecutor"]

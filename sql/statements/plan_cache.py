@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence, Set
 from typing import Any, cast
 
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
-from dsdb.sql.session.context.services import Plan
+from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.locks.lock_rows import Lock
 from dsdb.sql.session.state.result import Parameter, value_of_parameter
 from dsdb.sql.types.times.clock import ClockWordError, read_by_clock

@@ -77,8 +77,8 @@ from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.context.notifications import ChannelPlan
-from dsdb.sql.session.context.services import Plan
 from dsdb.sql.session.context.session_roles import follow_roles
 from dsdb.sql.session.context.setting_changes import SetPlan
 from dsdb.sql.session.context.table_locks import LockPlan

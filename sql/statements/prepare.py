@@ -12,7 +12,7 @@ from dsdb.sql.errors import (
     UndefinedPreparedStatementError,
 )
 from dsdb.sql.parse.session.calls import DeallocateStatement
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 
 PREPARED_MAX = 10_000

@@ -5,7 +5,7 @@ import trio
 
 from dsdb.sql.errors import UndefinedTableError
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.txn import KvTransaction
 from tests.node.hosts import simulate
 from tests.node.test_advisory_locks import Background, state_of, two_nodes

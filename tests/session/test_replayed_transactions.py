@@ -12,7 +12,7 @@ from test_direct_runs import in_scene
 
 import dsdb
 from dsdb.node.http.metrics import metrics
-from dsdb.sql.session.context import services
+from dsdb.sql.session.context import execution
 
 TOUCH = "UPDATE shelves SET n = n + 1 WHERE id = 1"
 VISIT = "INSERT INTO visits (shelf) SELECT id FROM shelves WHERE id = 1"
@@ -106,7 +106,7 @@ async def test_a_replay_does_not_wait_long_for_a_lock_that_its_client_may_hold(s
             assert f"(process {two.info.backend_pid}) wrote to the table with: {TOUCH}" in caught.value.diag.message_detail
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(services, "REPLAY_WAIT_S", 0.05)
+        patch.setattr(execution, "REPLAY_WAIT_S", 0.05)
         await trio.to_thread.run_sync(work)
 
 

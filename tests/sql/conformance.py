@@ -25,12 +25,17 @@ from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
 from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
+from dsdb.sql.routines.invoke import call_routine
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.sequences.issuer import SequenceIssuer
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.catalog_moves import CatalogUsers
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.statements.nested.runner import NestedStatements
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, NUMERIC, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
@@ -64,7 +69,12 @@ class LocalDatabase:
             notify=telling(),
             duration_ms=3_600_000,
         )
-        self.services = Services(
+        planner = StatementPlanner()
+        self.services = StatementServices(
+            call_routine=call_routine,
+            nested=NestedStatements(planner),
+            effects=EFFECTS,
+            run_job=lambda *job: self.executor.run_job(*job),
             pacer=Pacer(SystemClock()),
             catalogs=self.catalogs,
             begin=self.store.begin,
@@ -78,7 +88,8 @@ class LocalDatabase:
             pg_catalog=VirtualTables,
             now=lambda: time.time_ns() // 1000,
         )
-        self.executor = StatementExecutor(self.services)
+        self.catalogs.users = CatalogUsers(self.services)
+        self.executor = StatementExecutor(self.services, planner)
 
     async def found(self) -> None:
         await self.catalogs.found()

@@ -47,7 +47,7 @@ def node_beside(first: LocalDatabase) -> LocalDatabase:
         duration_ms=3_600_000,
     )
     first.catalogs._notify = telling(leases)
-    leases.before_lease = second.catalogs.before_lease
+    leases.users = second.catalogs.users
     second.catalogs = second.services.catalogs = leases
     second.services.begin = second.services.sequences._begin = store.begin
     second.services.sequences._route = first.services.sequences._route

@@ -1,9 +1,9 @@
 import pytest
 
-from dsdb.sql.execute.operators.effects import EFFECTS
 from dsdb.sql.functions import OVERLOADS, FunctionKind, choose
 from dsdb.sql.functions.casts import cast_context, cast_function
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY
+from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,

@@ -10,7 +10,7 @@ from dsdb.sql.errors import DivisionByZeroError
 from dsdb.sql.execute.operators.engine import Trials
 from dsdb.sql.execute.operators.run import ALL, Consumer, Meter, Run
 from dsdb.sql.plan.operators import Adaptive, Estimate
-from dsdb.sql.session.state.pace import Pace
+from dsdb.sql.session.state.attempt import Pace
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 

@@ -32,7 +32,7 @@ from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, Serial
 from dsdb.sql.parse.schema.databases import DatabaseFlags
 from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.sql.session.context.administration import check_superuser
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp
 

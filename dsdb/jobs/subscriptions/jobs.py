@@ -30,6 +30,7 @@ class Subscriptions(JobRunner[Subscription]):
         self,
         services: Services,
         executor: StatementExecutor,
+        publishers: PostgresPublishers,
         clock: Clock,
         is_leader: Callable[[], bool],
         tasks: BackgroundTasks,
@@ -37,9 +38,7 @@ class Subscriptions(JobRunner[Subscription]):
     ) -> None:
         super().__init__(services, clock, is_leader, tasks)
         self._executor, self._absent_nodes = executor, absent_nodes
-        self._publishers = services.publishers = PostgresPublishers()
-        self._altered = trio.Event()
-        services.wake_subscriptions = lambda: self._altered.set()
+        self._publishers = publishers
         self._progress: Sequence[Progress] = ()
 
     @property
@@ -53,8 +52,8 @@ class Subscriptions(JobRunner[Subscription]):
             await nursery.start(super().run)
             task_status.started()
             while True:
-                await self._altered.wait()
-                self._altered = trio.Event()
+                await self._services.subscriptions_altered.wait()
+                self._services.subscriptions_altered = trio.Event()
                 await self._tasks.attempt("subscriptions", "list", self._step, nursery, expected=(PortError, SqlError))
 
     async def rows(self, txn: Transaction) -> Sequence[Subscription]:

@@ -25,7 +25,8 @@ from dsdb.sql.execute.plans.replicated_changes import ChangeWriter, RowChange
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 from dsdb.sql.ports.cluster import process_id
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, InputStream, inputs_of
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor

@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 
 import trio
 
+from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.context.lock_waits import LockTimer, deadlock
-from dsdb.sql.session.context.services import Execution, Services
 from dsdb.sql.session.locks.keeper import Blocking
 from dsdb.sql.session.locks.lock_rows import Lock, SessionLock, TargetKind
 
@@ -20,12 +20,12 @@ POLL_S, POLL_MAX_S = 0.005, 0.1
 """First and longest pause between two rounds of questions."""
 
 
-def session_locks(services: Services, table_ids: Sequence[int] | None) -> list[SessionLock]:
+def session_locks(services: StatementServices, table_ids: Sequence[int] | None) -> list[SessionLock]:
     """Return the locks that this node's sessions hold on some tables; with None, those that they wait for here."""
     sessions = services.watches.sessions()
     if table_ids is None:
         return [SessionLock(locks.pid, lock, locks.transactions, is_granted=False) for locks in sessions for lock in locks.awaited]
-    running = [each.session for each in services.movable if each.holds_catalog and not each.is_waiting]
+    running = [each.session for each in services.movable if each.holds_catalog and not each.attempt.is_waiting]
     began, wanted = {session.locks.pid: session.statement_began for session in running}, set(table_ids)
     return [
         SessionLock(locks.pid, lock, locks.transactions, began.get(locks.pid, 0))

@@ -37,8 +37,8 @@ from dsdb.sql.ddl.core.lock_holders import wait_for_holders
 from dsdb.sql.ddl.core.partition_rules import changes_partitions
 from dsdb.sql.errors import SerializationError
 from dsdb.sql.ports.transactions import Isolation, StatementRetryError
-from dsdb.sql.session.context.lock_waits import LockTimer
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.lock_waits import LockTimer, wait_for_claim
 from dsdb.sql.session.context.table_locks import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
 from dsdb.sql.session.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, sequence_lock, table_lock
 
@@ -66,7 +66,7 @@ async def lock_named(named: Sequence[Lock], execution: Execution) -> None:
     if not _takes_locks(execution):
         with trio.move_on_after(RUNNING_WAIT_S):
             strong = [table_lock(table, LockMode.SHARE) for lock, table in tables if lock.mode >= LockMode.SHARE]
-            await execution.wait_for_claim(wait_for_holders(strong, execution, _running_statement))
+            await wait_for_claim(execution, wait_for_holders(strong, execution, _running_statement))
         return
     locks = execution.session.locks
     wanted = locks.lacking([_explicit_lock(lock, table) for lock, table in tables])
@@ -76,7 +76,7 @@ async def lock_named(named: Sequence[Lock], execution: Execution) -> None:
         implicit = [lock for lock, _ in tables if lock.target in targets and lock not in locks.of_transaction]
         # The edit will need the locks on the definitions, which would cost another commit then.
         wanted += locks.lacking([object_lock(table.table_id, LockMode.EXCLUSIVE) for _, table in tables])
-        await execution.wait_for_claim(take([*dict.fromkeys(wanted), *implicit], execution))
+        await wait_for_claim(execution, take([*dict.fromkeys(wanted), *implicit], execution))
         await _read_after_locks(execution)
         if not execution.holds_catalog:
             await check_same_tables([table.table_id for _, table in tables], execution)
@@ -101,7 +101,7 @@ async def add_to_draft(editor: CatalogEditor, execution: Execution) -> None:
         exclude(wanted, execution.exclusion)
         wanted = []
     if wanted:
-        await execution.wait_for_claim(take(wanted, execution))
+        await wait_for_claim(execution, take(wanted, execution))
     if any(lock.target.kind is TargetKind.TABLE for lock in wanted):
         if execution.txn.isolation is Isolation.READ_COMMITTED and execution.txn.read_ts is not None:
             raise StatementRetryError("a schema change has read rows before it locked their table")

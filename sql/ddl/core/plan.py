@@ -29,7 +29,7 @@ from dsdb.sql.ddl.core.lock_holders import wait_for_holders
 from dsdb.sql.ddl.core.locks import add_to_draft, commit_change
 from dsdb.sql.errors import LockNotAvailableError, SqlError
 from dsdb.sql.ports.transactions import DeadlineExceededError
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.locks.lock_rows import table_lock
 from dsdb.sql.session.state.result import Notice, Result
 

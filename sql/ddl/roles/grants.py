@@ -38,7 +38,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.rights.grants import COLUMN_RIGHTS, RIGHTS_OF, DefaultPrivilegesStatement, GrantedKind, GrantStatement
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.session_state import SessionState
 

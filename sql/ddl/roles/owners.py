@@ -23,7 +23,7 @@ from dsdb.sql.ddl.databases import Database
 from dsdb.sql.ddl.graph import ObjectGraph
 from dsdb.sql.errors import InsufficientPrivilegeError, ObjectInUseError
 from dsdb.sql.parse.rights.grants import OwnedStatement
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice
 
 

@@ -49,7 +49,7 @@ from dsdb.sql.parse.rights.roles import (
     RoleStatement,
 )
 from dsdb.sql.parse.session.settings import SetStatement
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.setting_changes import check_may_set
 from dsdb.sql.session.state.memory_limits import check_not_raised
 from dsdb.sql.session.state.result import Notice

@@ -82,7 +82,7 @@ from dsdb.sql.parse.schema.alter_actions import (
 )
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, ForeignKey, Unique
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 

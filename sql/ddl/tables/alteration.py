@@ -11,7 +11,7 @@ from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.ddl.core.objects import DependencyGraph, GraphOf, place_of
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.parse.trees import ParseTree
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 
 

@@ -47,6 +47,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.schema.alter_actions import AddColumn, AddIdentity, DropColumn, DropGenerated, SetDefault, SetIdentity, SetNotNull
 from dsdb.sql.parse.schema.constraints import Constraint
 from dsdb.sql.parse.schema.sequences import SequenceOptions
+from dsdb.sql.session.context.sequence_calls import settle_sequence
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import generated_name
 from dsdb.storage.encoding.row_codec import encode_datum
@@ -261,7 +262,7 @@ async def set_identity(action: SetIdentity, alteration: Alteration) -> None:
         alteration.replace_column(column, identity=_replace(column.identity, always=action.is_always))
     if action.options != SequenceOptions():
         stored = alteration.editor.catalog.sequence_by_id(sequence.sequence_id)
-        position = Position(sequence.start, False) if stored is None else await alteration.execution.settle_sequence(stored)
+        position = Position(sequence.start, False) if stored is None else await settle_sequence(alteration.execution, stored)
         alter_sequence(sequence, with_options(sequence, action.options), action.options, position, alteration.editor)
 
 

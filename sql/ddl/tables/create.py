@@ -26,7 +26,7 @@ from dsdb.sql.ddl.core.plan import DdlPlan, Edit
 from dsdb.sql.ddl.sequences import add_own_sequences
 from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 

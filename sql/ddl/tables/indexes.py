@@ -33,7 +33,7 @@ from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 _NEW_SUFFIX = "_ccnew"

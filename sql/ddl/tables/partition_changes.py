@@ -44,7 +44,7 @@ from dsdb.sql.parse.schema.alter_actions import (
 )
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.constraints import ForeignKey
-from dsdb.sql.session.context.services import Execution, Plan
+from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.result import Result
 
 _replace = msgspec.structs.replace

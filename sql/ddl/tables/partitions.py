@@ -62,7 +62,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_table import AlterPartitions
 from dsdb.sql.parse.schema.partitions import BoundClause
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.table_rows import Row

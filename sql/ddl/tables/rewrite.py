@@ -35,7 +35,8 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.exclusions import check_exclusions
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.counts import note_job_rows
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.table_changes import stored_pages
 from dsdb.storage.keys import index_prefix
 
@@ -90,7 +91,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
         cut.copy_id = new.next_index_id
     if found is None:
         return
-    execution.note_job_rows(found.num_rows)
+    note_job_rows(execution, found.num_rows)
     try:
         await load.fill(found, query.columns, execution, are_new=False)
         if execution.queue is not None:

@@ -37,7 +37,8 @@ from dsdb.sql.ddl.tables.online.whole_change import statement_of
 from dsdb.sql.ddl.tables.row_types import follow_table_change, is_row_type_used
 from dsdb.sql.errors import NotNullViolationError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import SpanScan
-from dsdb.sql.session.context.services import BlockNeededError, Execution, Services
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import rows_of
 

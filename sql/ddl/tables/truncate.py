@@ -19,7 +19,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.execute.writes.triggers import compile_triggers
 from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.schema.tables import TruncateStatement
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 
@@ -39,7 +39,7 @@ class TruncatePlan(DdlPlan):
         if not triggers:
             return await super().run(execution)
         self.is_reading = True
-        execution.notices += notices
+        execution.attempt.notices += notices
         for each in triggers:
             await each.begin(execution)
         result = await super().run(execution)

@@ -36,7 +36,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.schema.user_types import AttributeChange, CompositeStatement
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType, stored_type

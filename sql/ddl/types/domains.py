@@ -46,7 +46,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainStatement, SetRequired
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name

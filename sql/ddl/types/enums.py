@@ -31,7 +31,7 @@ from dsdb.sql.ddl.types.objects import UserType, check_type_is_free
 from dsdb.sql.errors import DuplicateObjectError, WrongObjectTypeError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.user_types import AddLabel, AlterTypeStatement, CreateTypeStatement
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.enum_labels import EnumLabels, numbered

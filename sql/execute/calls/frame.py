@@ -7,14 +7,12 @@ Invariants:
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Protocol, cast
 
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.nested import NestedStatement, assignment_to
 from dsdb.sql.catalog.code.routines import RoutineCall
-from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, SerializationError, SqlError
 from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.errors.routines import InvalidTransactionTerminationError
@@ -22,14 +20,13 @@ from dsdb.sql.execute.calls.pauses import leave_catalog
 from dsdb.sql.execute.calls.subtransactions import subtransaction
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution, NestedRunner
+from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.cursor import Cursor
-from dsdb.sql.session.state.nesting import Nesting
 from dsdb.sql.session.state.open_cursors import OpenCursors
-from dsdb.sql.session.state.pace import PAUSE_COST
 from dsdb.sql.session.state.result import Notice, Parameter, Result
-from dsdb.sql.table.table_rows import Row
+from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
@@ -43,51 +40,6 @@ TURNS_WITH_CATALOG_MAX = 10_000
 """After so many turns of loops a statement releases the catalogue, so that it delays no schema change."""
 
 _TOO_MANY_NOTICES = Notice("the statement has sent too many notices, so further ones are dropped", "01000", "WARNING")
-
-
-class TriggerEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """Why a trigger's function is called.
-
-    when: BEFORE, AFTER or INSTEAD OF; level: ROW or STATEMENT; operation: INSERT, UPDATE, DELETE or TRUNCATE; schema: of the table.
-    """
-
-    name: str
-    when: str
-    level: str
-    operation: str
-    table: TableDescriptor
-    schema: str
-    arguments: tuple[str, ...]
-    row_type: SqlType
-    old: Row | None = None
-    new: Row | None = None
-    inputs: StatementInputs = NO_INPUTS
-    """Its transition tables."""
-    store_rows: Callable[[], Awaitable[None]] | None = None
-    """Stores the earlier rows of the firing statement.  It is awaited before each statement and subtransaction of the function."""
-
-
-class NestedRunner(Protocol):
-    """Runs nested statements (implemented by `runner`)."""
-
-    async def run(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
-        """See `Frame.run`."""
-
-    async def within_statement(self, frame: "Frame", work: Callable[[Execution], Awaitable[None]]) -> None:
-        """See `Frame.within_statement`."""
-
-    def parts(
-        self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter], is_loop: bool
-    ) -> AsyncGenerator[Result, None]:
-        """See `Frame.parts`."""
-
-    async def cursor(
-        self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None
-    ) -> Cursor:
-        """See `Frame.cursor`."""
-
-    def evaluate_nowait(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
-        """See `Frame.evaluate_nowait`."""
 
 
 class Frame(msgspec.Struct, eq=False):
@@ -110,8 +62,8 @@ class Frame(msgspec.Struct, eq=False):
         return (self.trigger and self.trigger.store_rows) or self.execution.store_rows
 
     @property
-    def _runner(self) -> NestedRunner:
-        return cast(NestedRunner, self.execution.services.nested)
+    def _runner(self) -> "NestedRunner[Frame]":
+        return self.execution.services.nested
 
     async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
         """Run a statement.  If it has rows, the result has `rows`: all, or at least as many as are wanted.  Raises SqlErrors.
@@ -198,7 +150,7 @@ class Frame(msgspec.Struct, eq=False):
 
     def notice(self, notice: Notice) -> None:
         """Send a notice to the client when the outermost statement ends, unless client_min_messages hides it."""
-        notices, nesting = self.execution.notices, self.nesting
+        notices, nesting = self.execution.attempt.notices, self.nesting
         if (notices and notices[-1] is _TOO_MANY_NOTICES) or not self.execution.session.shows(notice.severity):
             return
         nesting.notice_chars += sum([len(text or "") for text in (notice.message, notice.detail, notice.hint, notice.context)])
@@ -206,7 +158,7 @@ class Frame(msgspec.Struct, eq=False):
 
     async def pause(self) -> None:
         """Count a turn of a loop, and let other tasks run now and then.  *Cancellation*: this is where a loop ends."""
-        nesting, pace = self.nesting, self.execution.pace
+        nesting, pace = self.nesting, self.execution.attempt
         pace.work += TURN_WORK
         nesting.turns += 1
         if pace.work >= PAUSE_COST:

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.roles import ROOT
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.setting_changes import change_setting
-from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.session_state import IDENTITY_SETTINGS, SessionState
 from dsdb.sql.session.state.setting_values import RoleIds, Settings
 

@@ -9,9 +9,9 @@ from dsdb.sql.catalog.draft import check_used
 from dsdb.sql.catalog.temporary import shared_tables
 from dsdb.sql.errors import SerializationError
 from dsdb.sql.ports.transactions import DeadlineExceededError
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.context.table_locks import present_catalog
-from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.state.attempt import Nesting
 
 
 def commits_with_catalog(root: Execution) -> bool:
@@ -28,7 +28,7 @@ async def leave_catalog(root: Execution, nesting: Nesting) -> None:
     is_first = transaction is not None and (root.holds_catalog or transaction.catalog is None)
     await root.check_and_release_catalog()
     if transaction is not None and is_first:
-        transaction.use_catalog(root.held)
+        transaction.use_catalog(root.attempt.held)
     nesting.has_left_catalog = True
 
 
@@ -39,18 +39,17 @@ async def follow_catalog(caller: Execution, locks: int) -> None:
     Raises DeadlineExceededError if the outermost statement must start again instead.
     """
     root, present = caller.root, await present_catalog(caller)
-    transaction, base = root.session.transaction, root.held
+    transaction, base = root.session.transaction, root.attempt.held
     is_same = all(base.family(each) == present.family(each) for outer in caller.outwards() for each in outer.tables)
     if transaction is None or not is_same:
         raise DeadlineExceededError("a table was changed while a statement used it")
     try:
         used = shared_tables(transaction.used | root.session.locks.locked_tables(locks), root.catalog)
-        check_used(used, transaction.written | root.written, base, present)
+        check_used(used, transaction.written | root.attempt.written, base, present)
         draft = None if root.draft is None else root.draft.onto(present)
     except SerializationError as error:
         raise DeadlineExceededError(error.message) from error
     transaction.use_catalog(present)
     transaction.draft = None if transaction.draft is None else transaction.draft.onto(present)
-    for outer in caller.outwards():
-        outer.held, outer.moves = present, None
+    root.attempt.rebase(present)
     caller.use_draft(draft, present if draft is None else draft.catalog)

@@ -18,8 +18,8 @@ from dsdb.sql.parse.session.calls import DeallocateStatement
 from dsdb.sql.parse.session.cursors import CloseStatement
 from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.parse.session.settings import DiscardStatement
-from dsdb.sql.session.context.services import Execution
-from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import Nesting
 
 _OF_SESSION = (PrepareStatement, DeallocateStatement, DeclareStatement, CloseStatement, DiscardStatement)
 
@@ -29,7 +29,7 @@ def restricted_to(owner_id: int, execution: Execution) -> Iterator[None]:
     """Give the session the rights of a role, within a transaction block.  Raises InsufficientPrivilegeError."""
     session, root, transaction = execution.session, execution.root, execution.session.transaction
     assert transaction is not None, "the statement is in a block"
-    nesting = root.nesting = root.nesting or Nesting()
+    nesting = root.attempt.nesting = root.attempt.nesting or Nesting()
     settings, temporary, events = session.settings, _temporary_objects(root.catalog, session.database), list(transaction.deferred.events)
     nesting.restrictions += 1
     try:

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.session.context.services import Execution
-from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import Nesting
 
 
 class InnerSavepoint:
@@ -21,7 +21,7 @@ class InnerSavepoint:
         root, session = execution.root, execution.session
         self._txn = root.whole_txn
         self._draft, self._catalog, self._settings = root.draft, root.catalog, session.settings
-        self._held = root.held
+        self._held = root.attempt.held
         self._cursors, self._locks = session.cursors.opened, len(session.locks.of_transaction)
         transaction = session.transaction
         self._savepoint = (
@@ -37,7 +37,7 @@ class InnerSavepoint:
             session.transaction.undo(self._savepoint, keeps_locks=keeps_locks)
         else:
             self._txn.rollback_to(self._mark)
-        if (held := execution.root.held) is not self._held:
+        if (held := execution.attempt.held) is not self._held:
             # The routine has followed the catalogue since.
             self._held, self._draft = held, None if self._draft is None else self._draft.onto(held)
             self._catalog = held if self._draft is None else self._draft.catalog

@@ -11,7 +11,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
 from dsdb.sql.plan.engine.select import ChangesInput
 from dsdb.sql.session.context.as_of import past_timestamp
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.table_changes import TableChanges
 from dsdb.sql.session.context.table_history import lacking_columns, lacking_error, table_versions, was_filled
 from dsdb.sql.types.text_format import format_text

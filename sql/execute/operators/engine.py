@@ -20,14 +20,14 @@ import pyarrow as pa
 
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError
 from dsdb.sql.execute.engine_queries.select import batches_of
-from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
+from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, collect, give
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, KeySearch
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST, ENGINE_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
 from dsdb.sql.rows.client_tables import GivenTable
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row, rows_of
 
@@ -37,6 +37,8 @@ FULL_BUDGET_RUNS = 32
 """A query that is expected to exceed its budget gets all of it only after so many runs in the engine, and a part after fewer."""
 RECHECK_COST = 1_000_000
 """The work that the row executor spends on a query in which the engine has met a bad value.  Most such errors are right."""
+EXPLAINING = "explaining"
+"""Under EXPLAIN ANALYZE, the key in `Run.shared` of a function that runs the stages of a query and notes what they did."""
 _OF_VALUES = ("21", "22", "23", "0A")
 """Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that the engine refuses."""
 
@@ -78,7 +80,8 @@ async def engine_result(query: EngineQuery, run: Run, execution: Execution, comp
     """Run a query in the engine.  If that fails before its first row, the row executor decides."""
     keys = {each.input_name: own for each in query.searches if (own := await _keys(each, run, compile_)) is not None}
     try:
-        result = await run_stages(query, execution, keys)
+        stages, explain = await stages_of(query, execution, keys), run.shared.get(EXPLAINING)
+        result: Result = await (run_strategy(stages, execution) if explain is None else explain(query, stages, execution))
     except SqlError as error:
         return await _by_rows_instead(error, query, run, compile_)
     if result.batches is not None and result.row_count is None:

@@ -24,7 +24,7 @@ from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, r
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row
 
@@ -46,14 +46,6 @@ async def stages_of(query: EngineQuery, execution: Execution, keys: Keys) -> Sel
     mark_if_long(execution.text)
     stages = scan_long_lists(await run_in_thread_if_heavy(query.stages), execution.parameters, execution.services.statistics.of)
     return stages.with_leaves(by_keys, keeps_texts=True) if keys else stages
-
-
-async def run_stages(query: EngineQuery, execution: Execution, keys: Keys) -> Result:
-    """Run a query in the engine."""
-    stages = await stages_of(query, execution, keys)
-    return await (
-        run_strategy(stages, execution) if execution.explain_stages is None else execution.explain_stages(query, stages, execution)
-    )
 
 
 async def run_strategy(

@@ -33,7 +33,6 @@ from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step, fill_once
-from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.reductions import Reducer
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
@@ -150,7 +149,7 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
 def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None, compile_: Compile) -> Awaited:
     overload, origin = overload_of(node), ORIGIN.of(node)
     routine, reducer = routine_of(node), reducer_of(node, compile_)
-    effect = effect_of(overload.name) if routine is None and reducer is None else None
+    effect = overload.name if routine is None and reducer is None else None
 
     async def evaluate(row: Row, run: Run) -> Any:
         results: Any = {} if results_at is None else row[results_at]
@@ -162,7 +161,8 @@ def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None, c
             elif reducer is not None:
                 results[origin] = await reducer.of_array(values, run)
             elif effect is not None:
-                results[origin] = None if overload.strict and None in values else await effect(run.execution, *values)
+                function = run.execution.services.effects[effect]
+                results[origin] = None if overload.strict and None in values else await function(run.execution, *values)
         return results[origin]
 
     return evaluate
@@ -186,7 +186,9 @@ async def await_routine(call: exp.Expr, arguments: Sequence[Any], run: Run) -> A
     if run.meter.spend(ROUTINE_COST):
         await run.pause()
     execution = run.present() if IS_IN_POLICY.is_on(call) and run.execution.session.reads_past else run.execution
-    return await execution.services.call_routine(execution, routine_of(call), arguments)
+    routine = routine_of(call)
+    assert routine is not None, "the caller has checked it"
+    return await execution.services.call_routine(execution, routine, arguments)
 
 
 def _connector(operands: Sequence[Awaited], *, decisive: bool) -> Awaited:

@@ -22,7 +22,7 @@ from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect
 from dsdb.sql.plan.operators import LockedTable, LockRows
 from dsdb.sql.ports.transactions import KeyParts, LockStrength, RowWait
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.session.context.services import LOCKED_ROWS_MAX
+from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
 

@@ -13,7 +13,7 @@ from typing import TypeAlias, TypeVar
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, RowLockedError, RowWait
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.datum import Datum
 
 T = TypeVar("T")

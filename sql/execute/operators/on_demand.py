@@ -29,8 +29,8 @@ from dsdb.sql.execute.operators.steps import Step, compile_counts, filtering, pr
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Filter, Limit, NextValues, Operator, Project, SkipLocked, Snapshot, subplans_in
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.sequence_calls import next_values
-from dsdb.sql.session.context.services import Execution
 from dsdb.sql.table.table_rows import Row
 
 _Upper = Project | Filter | NextValues | Limit
@@ -144,7 +144,7 @@ class RowsOnDemand:
         """Compute so many rows in a statement, unless they end before.  Raises SqlErrors."""
         if self._is_broken:
             raise ObjectNotInStateError("the rest of the rows is lost: the query was stopped, or has failed")
-        run = Run(execution.with_parameters(self._values), self._values, execution.txn, Meter(ALL, self._is_heavy, execution.pace))
+        run = Run(execution.with_parameters(self._values), self._values, execution.txn, Meter(ALL, self._is_heavy, execution.attempt))
         found: HeldRows[Row] = HeldRows("the fetched rows need")
         while len(found) < count and not self.is_over:
             self._is_broken = True

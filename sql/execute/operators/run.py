@@ -20,8 +20,8 @@ import msgspec
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.resources.worker_thread import is_statement_heavy
-from dsdb.sql.session.context.services import Execution
-from dsdb.sql.session.state.pace import PAUSE_COST, Pace
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import PAUSE_COST, Pace
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
@@ -111,7 +111,7 @@ class Run(msgspec.Struct, eq=False):
 
 def begin_run(execution: Execution) -> Run:
     """Return the run of a statement's outermost plan."""
-    return Run(execution, execution.parameters, execution.txn, Meter(ALL, is_statement_heavy(), execution.pace))
+    return Run(execution, execution.parameters, execution.txn, Meter(ALL, is_statement_heavy(), execution.attempt))
 
 
 Consumer: TypeAlias = Callable[[Sequence[Row]], Awaitable[int]]

@@ -44,7 +44,7 @@ from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.client_inputs import InputStream
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.text.plurals import counted

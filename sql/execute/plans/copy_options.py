@@ -27,7 +27,7 @@ from dsdb.sql.execute.writes.column_casts import BatchConverter
 from dsdb.sql.parse.transfer.loads import DEFAULT_MARK, ValueOptions
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.times.clock import read_by_clock
@@ -119,12 +119,12 @@ class LenientConverter:
         for place in sorted(refused)[: max(NOTICES_MAX - skipped, 0)] if options.verbosity == "verbose" else ():
             value, name = batch.column(refused[place])[place].as_py(), self._columns[refused[place]].descriptor.name
             shown = "null input" if value is None else f'"{str(value)[:_SHOWN_CHARS_MAX]}"'
-            execution.notices.append(Notice(f'skipping row {first_row + place} {_REASON} for column "{name}": {shown}'))
+            execution.attempt.notices.append(Notice(f'skipping row {first_row + place} {_REASON} for column "{name}": {shown}'))
 
     def finish(self, skipped: int, execution: Execution) -> None:
         """Tell the client how many rows were left out."""
         if skipped and self._options.verbosity != "silent":
-            execution.notices.append(Notice(f"{counted(skipped, 'row')} {'was' if skipped == 1 else 'were'} skipped {_REASON}"))
+            execution.attempt.notices.append(Notice(f"{counted(skipped, 'row')} {'was' if skipped == 1 else 'were'} skipped {_REASON}"))
 
 
 def _unescaped(texts: pa.Array) -> pa.Array:

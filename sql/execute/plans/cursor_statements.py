@@ -11,8 +11,8 @@ from dsdb.sql.execute.plans.locked_rows import open_with_effects
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.session.cursors import CloseStatement, CursorOptions, FetchStatement, Way
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.context.port_failures import translate_errors
-from dsdb.sql.session.context.services import Execution, Plan
 from dsdb.sql.session.state.cursor import Cursor
 from dsdb.sql.session.state.result import Notice, Result, as_batches
 from dsdb.sql.session.state.waiting_batches import WaitingBatches

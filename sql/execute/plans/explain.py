@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.engine_queries.select import batches_of
+from dsdb.sql.execute.operators.engine import EXPLAINING
 from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.run import ALL, begin_run
 from dsdb.sql.execute.plans.counting import CountingCompiler
@@ -25,7 +26,7 @@ from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Subplan, parts_of
 from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.services import Execution, Plan
+from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row, rows_of
@@ -106,11 +107,9 @@ class _Analysis:
 
         self.counts = self._compiler.counts
         produce, begun = self._compiler.compile(self._tree.root), time.perf_counter()
-        execution.explain_stages = self._run_stages
-        try:
-            await produce(begin_run(execution), drop, ALL)
-        finally:
-            execution.explain_stages = None
+        run = begin_run(execution)
+        run.shared[EXPLAINING] = self._run_stages
+        await produce(run, drop, ALL)
         return time.perf_counter() - begun
 
     async def _choose(self, query: EngineQuery, stages: SelectPlan, execution: Execution) -> Strategy:

@@ -3,14 +3,13 @@
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import cast
 
 import pyarrow as pa
 
-from dsdb.sql.execute.operators.on_demand import RowsOnDemand
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.cursor import Cursor, RowKeys
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.waiting_batches import WaitingBatches
@@ -29,7 +28,7 @@ class FetchedRows(WaitingBatches):
     def __init__(self, first: Result, services: Services, keys: RowKeys | None = None, places: Sequence[Sequence[int]] = ()) -> None:
         columns = first.columns[: len(first.columns) - sum(map(len, places))]
         super().__init__(None, arrow_schema(columns), services.engine.spool)
-        self.rest = cast(RowsOnDemand | None, first.rest)
+        self.rest = first.rest
         self._columns, self._keys, self._places = columns, keys, places
         self.count = 0
         """The rows that were computed."""

@@ -26,7 +26,7 @@ from dsdb.sql.ports.cluster import ImportEnd, ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction, TransactionRetryError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.rows.staged_import import BYTES_MAX, StagedImport, discard_rows, put_import, staged_import, staged_imports, staged_table
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.plurals import counted

@@ -30,7 +30,7 @@ from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.rows.staged_import import NUMBER, staged_table
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.types.sql_type import stored_type
 

@@ -5,11 +5,9 @@ a row that the transaction has changed or deleted since.
 """
 
 from collections.abc import AsyncIterator, Sequence
-from typing import cast
 
 import pyarrow as pa
 
-from dsdb.sql.execute.operators.on_demand import RowsOnDemand
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.plans.fetched_rows import FetchedRows
 from dsdb.sql.execute.plans.query_plan import QueryPlan
@@ -17,7 +15,7 @@ from dsdb.sql.plan.operators import LockedTable
 from dsdb.sql.plan.tree.effects import with_locked_keys
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import batch_of_rows, rows_of_batch
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.cursor import RowKeys
 from dsdb.sql.session.state.result import as_batches
 from dsdb.sql.session.state.waiting_batches import WaitingBatches
@@ -41,11 +39,11 @@ async def open_with_effects(plan: QueryPlan, execution: Execution, *, with_keys:
     first = await QueryPlan(query).first_part(execution, 0)
     places = [[query.tree.columns.index(name) for name in each.key] for each in tables]
     keys = RowKeys(tuple([each.table for each in tables]), [])
-    if first.rest and cast(RowsOnDemand, first.rest).locks_rows:
+    if first.rest and first.rest.locks_rows:
         return FetchedRows(first, services, keys, places), keys
     rows: HeldRows[Row] = HeldRows("the rows that the statement reads need")
     if first.rest:
-        rows.take(await cast(RowsOnDemand, first.rest).take(ALL, execution))
+        rows.take(await first.rest.take(ALL, execution))
     async for batch in as_batches(first):
         rows.take(rows_of_batch(batch, first.columns))
     keys.rows.extend([tuple([tuple([row[place] for place in of_table]) for of_table in places]) for row in rows])

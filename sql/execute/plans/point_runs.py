@@ -26,7 +26,7 @@ from dsdb.sql.execute.writes.step_forms import Phase
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.counts import count_changes
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 

@@ -39,7 +39,7 @@ from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.resources.worker_thread import are_short, is_statement_heavy, mark_if_long, mark_statement, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row

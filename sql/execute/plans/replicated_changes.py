@@ -38,7 +38,7 @@ from dsdb.sql.ports.publishers import SourceColumns
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.session.context.administration import check_superuser
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.violations import unique_violation

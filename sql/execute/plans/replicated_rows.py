@@ -19,7 +19,7 @@ from dsdb.sql.execute.writes.leaves import Leaves
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter

@@ -12,7 +12,7 @@ from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.tree.queries import plan_query
 from dsdb.sql.plan.tree.scalars import plan_scalar
 from dsdb.sql.plan.tree.scope import Executor, Options, Planning
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 
 
 class RowPolicy:

@@ -13,7 +13,7 @@ from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.keyed_writes import KeyedChange, keyed_write
 from dsdb.sql.execute.writes.source_rows import SENT_ROWS
 from dsdb.sql.execute.writes.writing import writes_of
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 
 

@@ -10,7 +10,7 @@ from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.errors import DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, UndefinedColumnError
 from dsdb.sql.errors.routines import TriggerProtocolError
 from dsdb.sql.functions.search.conversion import to_tsvector
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import name_parts
 from dsdb.sql.types.search.configurations import REGCONFIG, built_in_configuration

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.block_ingest import BlockIngest, open_blocks
 from dsdb.sql.execute.writes.ordered_rows import Ordered, duplicate, values_of
-from dsdb.sql.session.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.column_changes import differing, only_columns
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import TableRows

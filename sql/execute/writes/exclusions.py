@@ -24,7 +24,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.ports.transactions import LockStrength, RowWait, SpanScan, Transaction
-from dsdb.sql.session.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import Claim, ExclusionRule, NewRows

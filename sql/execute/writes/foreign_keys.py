@@ -45,7 +45,7 @@ from dsdb.sql.ports.transactions import DeadlineExceededError, LeafStage, LockSt
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
-from dsdb.sql.session.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.session.locks.lock_rows import table_lock
 from dsdb.sql.session.state.trigger_queue import Constraint, StatementQueue
 from dsdb.sql.table.column_changes import table_batch

@@ -24,7 +24,7 @@ from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.counts import ScanCounter
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 

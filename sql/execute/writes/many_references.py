@@ -18,7 +18,7 @@ import trio
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.references import Reference, RemovedKey, RemovedRows, is_exact
 from dsdb.sql.table.table_rows import TableRows, rows_of

@@ -31,7 +31,7 @@ from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.ports.transactions import StatementRetryError, Transaction
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.search import ROWS_AT_ONCE
 from dsdb.sql.table.table_rows import Row, TableRows, picker

@@ -36,7 +36,7 @@ from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.resources.memory_budget import size_of_rows
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
@@ -156,7 +156,7 @@ async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: Lock
 
 def _is_locking(execution: Execution, rows: int) -> bool:
     """Tell whether a write locks its rows.  Many locks cost as much as the write, and only a weak transaction block cannot try first."""
-    if execution.is_retry or execution.is_replay or (execution.is_weak and execution.is_in_block):
+    if execution.attempt.is_retry or execution.is_replay or (execution.is_weak and execution.is_in_block):
         return True
     return rows <= (bulk_limits.ROWS_ONE_BY_ONE_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX)
 

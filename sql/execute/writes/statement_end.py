@@ -17,7 +17,7 @@ from dsdb.sql.execute.writes.exclusions import check_deferred_exclusions, check_
 from dsdb.sql.execute.writes.foreign_keys import check_deferred_keys, enforce_foreign_keys
 from dsdb.sql.execute.writes.unique_keys import check_unique_keys
 from dsdb.sql.parse.session.transactions import SetConstraints
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.trigger_queue import Constraint, DeferredQueue, Event
 

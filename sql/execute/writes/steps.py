@@ -39,7 +39,7 @@ from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.sequence_calls import take_values
+from dsdb.sql.session.context.sequence_calls import draw_values, take_values
 from dsdb.sql.table.column_changes import datum_rows, differing, table_batch
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import NewRows
@@ -181,7 +181,7 @@ class _Number(ColumnStep):
     def _take(self, count: int, run: Run) -> Awaitable[list[int]]:
         # Users can neither alter the sequence of row ids, nor see it by lastval().
         execution, sequence = run.execution, self._sequence
-        return execution.next_values(sequence, count) if self._column.hidden else take_values(sequence, count, execution)
+        return draw_values(execution, sequence, count) if self._column.hidden else take_values(sequence, count, execution)
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         position, made = self._position, list(rows)

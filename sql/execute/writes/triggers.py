@@ -31,7 +31,7 @@ from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs, inputs_of
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.trigger_queue import Event, Transition

@@ -22,7 +22,7 @@ import trio
 
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.ports.transactions import SpanScan, Transaction
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.trigger_queue import Event
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.skipped_rows import check_not_missed

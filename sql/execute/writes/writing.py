@@ -28,8 +28,8 @@ from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.plan.operators import Snapshot
 from dsdb.sql.ports.transactions import LockStrength
-from dsdb.sql.session.context.counts import count_changes
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.counts import count_changes, note_changed
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.partitions.levels import Numbers
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.table_rows import Row
@@ -182,11 +182,11 @@ class Writing(msgspec.Struct, eq=False):
         for part in self.parts.values():
             await part.finish()
         if self.writer.table.partition_key is not None:
-            self.run.execution.written.add(self.writer.table.table_id)
+            self.run.execution.attempt.written.add(self.writer.table.table_id)
         elif self.is_counted:
             count_changes(self.run.execution, self.writer.table, self.count, self.inserted_count, self.deleted_count)
         else:
-            self.run.execution.note_changed(self.writer.table, self.count, self.inserted_count - self.deleted_count)
+            note_changed(self.run.execution, self.writer.table, self.count, self.inserted_count - self.deleted_count)
         if self.triggers is not None and self.triggers.has_after:
             await self.triggers.end(self.run.execution)
 

@@ -2,7 +2,7 @@
 
 A sequence is given by its oid or by its name.
 
-Not here: what they do (`dsdb.sql.execute.operators.effects`), and the functions that only read the session (`catalog_functions`).
+Not here: what they do (`dsdb.sql.statements.effects`), and the functions that only read the session (`catalog_functions`).
 """
 
 from dsdb.sql.functions.registry import Volatility, define

@@ -37,10 +37,10 @@ from dsdb.sql.pg_catalog.postgres.search_rows import configuration_is_visible
 from dsdb.sql.pg_catalog.postgres.tables import fetched_rows
 from dsdb.sql.pg_catalog.postgres.trigger_rows import trigger_definition
 from dsdb.sql.pg_catalog.reg_types import OBJECT_KINDS, operator_is_visible, read_object, write_object
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.id_snapshots import current_id, id_if_assigned
 from dsdb.sql.session.context.notifications import queue_usage
 from dsdb.sql.session.context.sequence_calls import current_value, last_value
-from dsdb.sql.session.context.services import Execution
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.datum import Datum
@@ -208,7 +208,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_relation_is_publishable": lambda *_: False,
     "pg_tablespace_location": lambda *_: "",
     "pg_get_triggerdef": trigger_definition,
-    "pg_trigger_depth": lambda shown: 0 if (nesting := shown.execution.root.nesting) is None else nesting.trigger_depth,
+    "pg_trigger_depth": lambda shown: 0 if (nesting := shown.execution.attempt.nesting) is None else nesting.trigger_depth,
     "system_timestamp": _timestamp,
     **{f"to_{kind}": _id_or_null(kind) for kind in OBJECT_KINDS},
     "current_query": lambda shown: shown.execution.session.query_text,

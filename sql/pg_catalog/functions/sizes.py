@@ -20,7 +20,7 @@ from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, UndefinedObjectError
 from dsdb.sql.pg_catalog.catalog_view import CatalogView
 from dsdb.sql.pg_catalog.postgres.statistics_rows import BLOCK_BYTES, estimated_bytes
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.keys import EVERYTHING, Span, index_prefix, prefix_span, table_prefix
 
 _DEFAULT_TABLESPACE = 1663

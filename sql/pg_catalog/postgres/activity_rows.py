@@ -103,8 +103,8 @@ def _row_waits(lock: RowLock) -> Iterator[tuple[int, Wait]]:
 def warn(shown: CatalogView, sentences: Iterable[str]) -> None:
     """Tell the client once of each node whose rows are missing."""
     for notice in (Notice(sentence, "01000", "WARNING") for sentence in sentences):
-        if notice not in shown.execution.notices:
-            shown.execution.notices.append(notice)
+        if notice not in shown.execution.attempt.notices:
+            shown.execution.attempt.notices.append(notice)
 
 
 async def all_sessions(shown: CatalogView) -> list[SessionInfo]:

@@ -12,6 +12,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ddl.sequences import type_of_sequence
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, Wanted, full_name, short_name
+from dsdb.sql.session.context.sequence_calls import sequence_position
 
 
 def user_tables(shown: CatalogView) -> Iterator[TableDescriptor]:
@@ -71,7 +72,7 @@ async def sequence_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     for found in shown.wanted_relations(wanted, "sequencename"):
         if isinstance(found, SequenceDescriptor):
             may_read = bool(shown.access.rights(found) & (Right.SELECT | Right.USAGE))
-            last_value, is_called = await shown.execution.sequence_position(found) if may_read else (None, False)
+            last_value, is_called = await sequence_position(shown.execution, found) if may_read else (None, False)
             rows.append(
                 {
                     "schemaname": shown.schema_name(found),

@@ -9,7 +9,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.text_format import format_text

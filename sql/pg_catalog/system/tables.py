@@ -27,8 +27,9 @@ from dsdb.sql.ports.cluster import NO_NOTE, RangeInfo, process_id
 from dsdb.sql.ports.placement_constraints import constraints_text
 from dsdb.sql.ports.transactions import LockStrength, PortError
 from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.replication_slots import existing_slots
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.sequence_calls import sequence_position
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.setting_kinds import SETTINGS
 from dsdb.sql.table.table_rows import Row
@@ -45,7 +46,7 @@ async def system_rows(execution: Execution, table: TableDescriptor) -> Sequence[
         return await _TABLES[table.name](execution)
     sequence = execution.catalog.sequence_by_id(-table.table_id)
     assert sequence is not None, "the statement was planned for this version of the catalogue"
-    last_value, is_called = await execution.sequence_position(sequence)
+    last_value, is_called = await sequence_position(execution, sequence)
     return [(last_value, 0, is_called)]
 
 
@@ -115,7 +116,7 @@ async def subscription_rows(execution: Execution) -> list[Row]:
     try:
         listed = await all_progress(execution.services.begin(), execution.catalog)
     except PortError as failure:
-        execution.notices.append(Notice(f"the subscriptions are missing: {failure}", "01000", "WARNING"))
+        execution.attempt.notices.append(Notice(f"the subscriptions are missing: {failure}", "01000", "WARNING"))
         return rows
     for found in listed:
         row, now_us = found.subscription, execution.services.now()
@@ -137,7 +138,7 @@ async def migration_rows(execution: Execution) -> list[Row]:
     try:
         listed, (slots, _), ts = await all_progress(txn, catalog), await existing_slots(txn), await txn.read_timestamp()
     except PortError as failure:
-        execution.notices.append(Notice(f"the migrations are missing: {failure}", "01000", "WARNING"))
+        execution.attempt.notices.append(Notice(f"the migrations are missing: {failure}", "01000", "WARNING"))
         return []
     rows, now_us, is_shown = list[Row](), execution.services.now(), execution.access.role.is_superuser
     for found in standings(catalog, listed, [(slot, ts) for slot, pid in slots if pid is not None], now_us):
@@ -237,7 +238,7 @@ async def _settings(execution: Execution) -> list[Row]:
     try:
         shared = await cluster_setting_rows(execution)
     except PortError as error:
-        execution.notices.append(Notice(f"the settings of the cluster are missing: {error}", "01000", "WARNING"))
+        execution.attempt.notices.append(Notice(f"the settings of the cluster are missing: {error}", "01000", "WARNING"))
         return own
     return own + [(name, value, description, "cluster", default) for name, value, default, description in shared]
 
@@ -252,7 +253,7 @@ async def _leases(execution: Execution) -> list[Row]:
 
 async def _transactions(execution: Execution) -> list[Row]:
     found, missing = await execution.services.cluster.transactions()
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     viewer = Viewer(execution)
     return [
         (
@@ -273,7 +274,7 @@ async def _transactions(execution: Execution) -> list[Row]:
 
 async def _sessions(execution: Execution) -> list[Row]:
     found, missing = await execution.services.cluster.sessions()
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     viewer = Viewer(execution)
     return [
         (
@@ -294,7 +295,7 @@ async def _sessions(execution: Execution) -> list[Row]:
 
 async def _slow_statements(execution: Execution) -> list[Row]:
     found, missing = await execution.services.cluster.slow_statements()
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     viewer = Viewer(execution)
     return [
         (
@@ -313,7 +314,7 @@ async def _slow_statements(execution: Execution) -> list[Row]:
 
 async def _statement_statistics(execution: Execution) -> list[Row]:
     found, missing = await execution.services.cluster.statements()
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     viewer = Viewer(execution)
     return [
         (
@@ -335,7 +336,7 @@ async def _statement_statistics(execution: Execution) -> list[Row]:
 
 async def _node_history(execution: Execution) -> list[Row]:
     found, missing = await execution.services.cluster.history()
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     return [
         (
             *(sample.node_id, sample.ended_us, round(sample.seconds, 3)),
@@ -349,7 +350,7 @@ async def _node_history(execution: Execution) -> list[Row]:
 async def _audit(execution: Execution) -> list[Row]:
     check_superuser(execution.access, "read the audit log")
     found, missing = await execution.services.cluster.audit()
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     return [msgspec.structs.astuple(event) for event in found]
 
 
@@ -363,7 +364,7 @@ async def _events(execution: Execution) -> list[Row]:
 
 async def _locks(execution: Execution) -> list[Row]:
     found, missing = await execution.services.cluster.locks()
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     names = TableNames(Viewer(execution))
     return [
         (info.range_id, *names.of_row(info.key), info.holder.hex(), info.holder_node, info.since_us, info.waiters, _words(info.strength))

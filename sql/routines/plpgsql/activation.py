@@ -13,7 +13,7 @@ from dsdb.sql.bind.scalars.session_formats import in_formats, text_printer
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.resources.memory_budget import Holding
-from dsdb.sql.session.state.nesting import RunningCall
+from dsdb.sql.session.state.attempt import RunningCall
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.storage.arrays import ShapedArray
@@ -106,7 +106,7 @@ class Activation:
                 return
             self._sizes, self._holding = {}, Holding()
         self._sizes[key] = size
-        self.frame.execution.pace.work += size // BYTES_PER_WORK
+        self.frame.execution.attempt.work += size // BYTES_PER_WORK
         self._holding.cover_or_fail(sum(self._sizes.values()), "the variables of the function need")
 
     def setting(self, name: str) -> str:

@@ -22,7 +22,7 @@ from dsdb.sql.routines.plpgsql.returns import has_implicit_result, outputs_of
 from dsdb.sql.routines.plpgsql.scopes import Level, Scope, Unit
 from dsdb.sql.routines.plpgsql.statements import compile_block
 from dsdb.sql.routines.plpgsql.variables import opened
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, TRIGGER, VOID, SqlType, array_of
 from dsdb.storage.arrays import make_array
@@ -145,7 +145,7 @@ async def check(routine: RoutineDescriptor, execution: Execution) -> None:
         start = execution.text.find(routine.body)
         error.position = start + error.position if start >= 0 and error.position else None
         raise
-    execution.notices += unit.warnings
+    execution.attempt.notices += unit.warnings
 
 
 class PlpgsqlBody:

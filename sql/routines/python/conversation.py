@@ -33,7 +33,7 @@ from dsdb.sql.python.messages import (
 )
 from dsdb.sql.python.port import WorkerLostError
 from dsdb.sql.routines.python.requests import Requests
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 
 UNWIND_S = 1.0

@@ -18,7 +18,7 @@ from dsdb.sql.python.messages import Call, Check
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.routines.python.conversation import call_in_worker, check_in_worker
 from dsdb.sql.routines.python.values import from_python, shape_of, to_python
-from dsdb.sql.session.context.services import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType
 from dsdb.storage.datum import Datum
@@ -63,7 +63,7 @@ class PythonBody:
     async def run(self, frame: Frame, arguments: Sequence[Datum]) -> Any:
         """Return its value, its set, or the row of its trigger."""
         routine, session, trigger = self._call.routine, frame.execution.session, frame.trigger
-        if frame.execution.root.own_block != routine:
+        if frame.execution.attempt.own_block != routine:
             frame.execution.services.python.check_trust(routine.name, self._digest)
         if frame.is_volatile and session.transaction is not None:
             session.transaction.journal.close()

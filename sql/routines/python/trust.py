@@ -16,7 +16,7 @@ from dsdb.sql.duckdb.engine.python_pool import CREATE_AGAIN
 from dsdb.sql.errors import DiskFullError, InsufficientPrivilegeError
 from dsdb.sql.errors.routines import InsufficientResourcesError
 from dsdb.sql.functions.python_sources import digest_of
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.errors import full_disk_reason
 

@@ -6,7 +6,7 @@ from dsdb.sql.catalog.predefined_roles import SIGNAL_BACKEND
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError
 from dsdb.sql.ports.counters import CountsRequest
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 
 
@@ -31,7 +31,7 @@ async def cancel_session(execution: Execution, pid: int, *, is_ended: bool) -> b
 async def reset_statements(execution: Execution) -> str:
     """Empty the statistics of statements on all nodes.  Raises InsufficientPrivilegeError."""
     check_superuser(execution.access, "reset the statistics of statements")
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in await execution.services.cluster.reset_statements()]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in await execution.services.cluster.reset_statements()]
     return ""
 
 
@@ -42,7 +42,9 @@ async def reset_counts(execution: Execution, oid: int | None = None) -> str:
         raise FeatureNotSupportedError("the counters of an index cannot be reset alone", hint="Reset those of its table.")
     database_id = current_database(execution.catalog, execution.session).database_id
     request = CountsRequest(database_id=database_id, resets=True, table_id=None if oid is None else descriptor_id(oid))
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in (await execution.services.cluster.counts(request))[1]]
+    execution.attempt.notices += [
+        Notice(sentence, "01000", "WARNING") for sentence in (await execution.services.cluster.counts(request))[1]
+    ]
     return ""
 
 

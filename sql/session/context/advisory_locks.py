@@ -6,8 +6,8 @@ from typing import Any
 
 from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.lock_modes import LockMode
-from dsdb.sql.session.context.lock_waits import ask_for, wait_granted
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.lock_waits import ask_for, wait_for_claim, wait_granted
 from dsdb.sql.session.locks.lock_rows import Lock, Target, TargetKind
 from dsdb.sql.session.state.result import Notice
 
@@ -25,7 +25,7 @@ async def _lock(execution: Execution, *keys: int, mode: LockMode, is_of_session:
     lock, session = _lock_of(execution, keys, mode), execution.session
     [claim] = await ask_for([lock], session, execution.services)
     if not claim.is_granted:
-        await execution.wait_for_claim(wait_granted([claim], session, execution.services))
+        await wait_for_claim(execution, wait_granted([claim], session, execution.services))
     session.locks.hold(lock, is_of_session=is_of_session)
     return ""
 
@@ -45,7 +45,7 @@ async def _try_lock(execution: Execution, *keys: int, mode: LockMode, is_of_sess
 async def _unlock(execution: Execution, *keys: int, mode: LockMode) -> bool:
     was_held = execution.session.locks.unlock(_lock_of(execution, keys, mode))
     if not was_held:
-        execution.notices.append(Notice(f"you don't own a lock of type {mode.shown}", _WARNING, "WARNING"))
+        execution.attempt.notices.append(Notice(f"you don't own a lock of type {mode.shown}", _WARNING, "WARNING"))
     return was_held
 
 

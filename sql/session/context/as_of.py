@@ -17,7 +17,8 @@ from collections.abc import Collection, Iterable, Mapping
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SqlError
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.context.table_history import lacking_columns, lacking_error, table_versions, was_filled
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import INTERVAL, TIMESTAMPTZ

@@ -16,46 +16,64 @@ Invariants:
 - A statement moves by one version at a time, and only under an unbroken lease.  So it has missed no change that ended before it began.
 - A transaction keeps the version that was in use at its read timestamp.
 
-Not here: how a schema change waits for running writes before it begins (`locks.writers`).
+Not here: how a schema change waits for running writes before it begins (`dsdb.sql.ddl`).
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from copy import copy
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
+from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.row_layouts import is_same_definition
 from dsdb.sql.ports.transactions import DeadlineExceededError
-from dsdb.sql.session.context.services import Execution, LeftVersion, Moves, Services
+from dsdb.sql.session.context.execution import Execution, StatementServices
+from dsdb.sql.session.locks.lock_rows import TargetKind
+from dsdb.sql.session.state.attempt import Attempt, HeldVersion
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 GRACE_S = 0.5
 """How long a statement may keep an old version.  Meanwhile all schema changes of the cluster wait for it."""
 
 
-async def adopt(services: Services, newest: Catalog) -> None:
-    """Prepare the node's statements and transactions for its lease on the newest catalogue.  Never raises."""
-    _move_all(services, newest)
-    await services.watches.adopt(newest)
-    if newest.watches:
-        _move_all(services, newest)
+class CatalogUsers:
+    """The statements and transactions of a node, as its lease on the catalogue sees them.  Implements `LeaseUsers`."""
+
+    def __init__(self, services: StatementServices) -> None:
+        self._services = services
+
+    async def adopt(self, newest: Catalog) -> None:
+        """Move the statements, and store the locks that new watches ask for."""
+        _move_all(self._services, newest)
+        await self._services.watches.adopt(newest)
+        if newest.watches:
+            _move_all(self._services, newest)
+
+    def has_writers(self) -> bool:
+        """Tell whether a transaction of this node has more than a reader's lock."""
+        return any(lock.mode is not LockMode.ACCESS_SHARE for locks in self._services.watches.sessions() for lock in locks.of_transaction)
+
+    def has_locks(self, modes: Mapping[int, int], pid: int) -> bool:
+        """Tell whether another session than that of `pid` has a table lock in one of some modes, given as bits by table id."""
+        held = (lock for locks in self._services.watches.sessions() if locks.pid != pid for lock in locks.of_transaction)
+        return any(target.kind is TargetKind.TABLE and mode.is_among(modes.get(target.number, 0)) for target, mode, _ in held)
 
 
-def _move_all(services: Services, newest: Catalog) -> None:
+def _move_all(services: StatementServices, newest: Catalog) -> None:
     now = services.clock()
     for execution, dependencies in services.movable.items():
-        held, session = execution.leased, execution.session
+        attempt, held, session = execution.attempt, execution.attempt.leased, execution.session
         if not execution.holds_catalog or held.edition == newest.edition:
             continue
         if _is_next(newest, held) and not session.locks.missing(newest.watches):
             shown = session.temporary.shown_in(newest)
             if not _is_concerned(execution, dependencies, shown):
-                execution.grace_until = None
+                attempt.grace_until = None
                 _move(execution, shown)
                 continue
-        if execution.grace_until is None:
-            execution.grace_until = now + GRACE_S
-        if now >= execution.grace_until and not (execution.is_waiting or execution.is_committing or session.inputs.is_spent):
+        if attempt.grace_until is None:
+            attempt.grace_until = now + GRACE_S
+        if now >= attempt.grace_until and not (attempt.is_waiting or attempt.is_committing or session.inputs.is_spent):
             expired = copy(newest)
             expired.lease_expiration = min(held.lease_expiration, Timestamp(newest.known_from - 1))
             _move(execution, expired)
@@ -67,10 +85,12 @@ def _is_next(newest: Catalog, held: Catalog) -> bool:
 
 
 def _is_concerned(execution: Execution, dependencies: RecordingCatalog, newest: Catalog) -> bool:
-    if execution.is_committing and any(newest.watches.get(each) != execution.leased.watches.get(each) for each in execution.used_tables):
+    if execution.attempt.is_committing and any(
+        newest.watches.get(each) != execution.attempt.leased.watches.get(each) for each in execution.used_tables
+    ):
         return True  # its commit has checked its locks against the older watches
     with_draft = newest if execution.draft is None else newest.changed(execution.draft.changes)
-    return _has_changed(execution.used_tables, execution.held, newest) or not dependencies.is_unchanged_in(with_draft)
+    return _has_changed(execution.used_tables, execution.attempt.held, newest) or not dependencies.is_unchanged_in(with_draft)
 
 
 def _has_changed(tables: Collection[int], first: Catalog, later: Catalog) -> bool:
@@ -80,38 +100,28 @@ def _has_changed(tables: Collection[int], first: Catalog, later: Catalog) -> boo
 
 
 def _move(execution: Execution, newest: Catalog) -> None:
-    held, moves, read_ts = execution.leased, execution.moves, execution.txn.read_ts
-    if not execution.is_waiting:
+    attempt, held, read_ts = execution.attempt, execution.attempt.leased, execution.txn.read_ts
+    if not attempt.is_waiting:
         catalogs = execution.services.catalogs
         catalogs.resume(newest)
         catalogs.release(held)
-    if moves is None:
-        left = [LeftVersion(held, MIN_TIMESTAMP, newest.known_from)]
+    if not attempt.left:
+        left = [HeldVersion(held, MIN_TIMESTAMP, newest.known_from)]
     else:
         # The read timestamp only moves to the present, so it will not come to the other versions.
-        first, *others = moves.left
+        first, *others = attempt.left
         left = [first, *[each for each in others if read_ts is not None and each.covers(read_ts)]]
-        left.append(LeftVersion(held, held.known_from, newest.known_from))
-    execution.moves = Moves(newest, left)
+        left.append(HeldVersion(held, held.known_from, newest.known_from))
+    attempt.leased, attempt.left = newest, left
 
 
-def check_found(root: Execution, tables: Collection[int]) -> None:
+def check_found(attempt: Attempt, tables: Collection[int]) -> None:
     """Check that a statement has not moved past a change of the tables of a nested one.  Raises DeadlineExceededError."""
-    if root.moves is not None and _has_changed(tables, root.held, root.moves.held):
+    if attempt.left and _has_changed(tables, attempt.held, attempt.leased):
         raise DeadlineExceededError("a table of a function or trigger was changed while the statement ran")
 
 
-def check_sequence(root: Execution, sequence_id: int) -> None:
+def check_sequence(attempt: Attempt, sequence_id: int) -> None:
     """Do the same for a sequence that a function such as nextval has found by its name."""
-    if root.moves is not None and root.held.sequence_by_id(sequence_id) != root.moves.held.sequence_by_id(sequence_id):
+    if attempt.left and attempt.held.sequence_by_id(sequence_id) != attempt.leased.sequence_by_id(sequence_id):
         raise DeadlineExceededError("a sequence was changed while the statement ran")
-
-
-def version_at(moves: Moves, read_ts: Timestamp) -> Catalog:
-    """Return the version that a moved statement held at its read timestamp.  Raises DeadlineExceededError."""
-    if read_ts >= moves.held.known_from:
-        return moves.held
-    for each in moves.left:
-        if each.covers(read_ts):
-            return each.catalog
-    raise DeadlineExceededError("the catalogue was changed while the statement waited for a timestamp")

@@ -1,6 +1,6 @@
 """The interface by which statements get the catalogue and change it."""
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol, TypeVar
 
 from dsdb.sql.catalog.catalog import Catalog
@@ -17,12 +17,6 @@ class CatalogSource(Protocol):
     """The catalogue and its changes (implemented by `catalog.leases`)."""
 
     node_id: int
-    before_lease: Callable[[Catalog], Awaitable[None]] | None
-    """Is awaited with the newest version before the node's lease on it is stored."""
-    has_writers: Callable[[], bool]
-    """Tells whether the lease must stay although no statement runs."""
-    has_locks: Callable[[Mapping[int, int], int], bool]
-    """Tells whether a session, other than that of a process id, has a lock in one of the modes that are given as bits by table id."""
 
     @property
     def newest(self) -> Catalog | None:

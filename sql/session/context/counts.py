@@ -13,7 +13,8 @@ from dsdb.sql.catalog.published_cuts import note_write
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.counters import PRIMARY, IndexCounts, TableCounts
 from dsdb.sql.ports.transactions import DeadlockError
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statistics.table import TableStatistics
 
@@ -61,11 +62,29 @@ def count_changes(execution: Execution, table: TableDescriptor, rows: int, inser
     """Note that a statement has changed rows of a table.  Those that it has neither inserted nor deleted are updated."""
     if rows and execution.draft is not None:
         note_write(execution.draft, table)
-    execution.note_changed(table, rows, inserted - deleted)
+    note_changed(execution, table, rows, inserted - deleted)
     for counts in () if table.is_view or execution.is_replay else _counts_of(table, execution):
         counts.inserted += inserted
         counts.updated += rows - inserted - deleted
         counts.deleted += deleted
+
+
+def note_changed(execution: Execution, table: TableDescriptor, rows: int, added: int = 0) -> None:
+    """Note that the statement has changed rows of a table, and count them for its statistics.  added: inserted less deleted ones."""
+    execution.attempt.written.add(table.table_id)
+    for outer in () if execution.caller is None else execution.caller.outwards():
+        outer.written_by_nested |= {table.table_id}
+    if not execution.is_replay and not table.is_view:
+        execution.services.statistics.note_changes(table.table_id, rows)
+        if rows and table.schema_id != execution.catalog.temporary_schema_id:
+            execution.session.added_rows.add(table, rows, added)
+
+
+def note_job_rows(execution: Execution, rows: int) -> None:
+    """Count rows that were read, if a job runs the statement."""
+    transaction = execution.session.transaction
+    if transaction is not None and transaction.job is not None:
+        transaction.job.note(rows)
 
 
 def base_of(table: TableDescriptor, known: TableStatistics | None) -> tuple[int, int]:

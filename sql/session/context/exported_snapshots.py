@@ -17,7 +17,8 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.jobs.replication_slots import all_slots
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, InvalidParameterError, ProgramLimitError
 from dsdb.sql.ports.transactions import Isolation
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.timestamp import Timestamp

@@ -5,7 +5,7 @@ Not here: how a node gives out ids (`dsdb.sql.ports.transaction_ids`).
 
 from dsdb.sql.errors import CannotConnectNowError
 from dsdb.sql.ports.transaction_ids import id_at
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.types.builtin.transaction_ids import Snapshot
 
 

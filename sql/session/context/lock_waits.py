@@ -1,7 +1,7 @@
 """Takes a lock for a statement, and waits for it: until it is granted, lock_timeout ends, or it is the victim of a deadlock."""
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from functools import partial
 
@@ -10,6 +10,7 @@ import trio
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import CannotConnectNowError, LockNotAvailableError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.port_failures import DeadlockDetectedError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.locks.keeper import Blocking, LockKeeper
@@ -122,3 +123,14 @@ def _check(claims: Sequence[OwnClaim], session: SessionState) -> None:
     session.locks.check()
     if any(claim.is_lost for claim in claims):
         raise CannotConnectNowError("the lock cannot be taken now: this node has not reached the system range for too long")
+
+
+async def wait_for_claim(execution: Execution, waiting: Awaitable[None]) -> None:
+    """Wait for an advisory lock or a table lock.  Migrations hold these, so any change meanwhile raises DeadlineExceededError."""
+    movable = execution.services.movable
+    dependencies = movable.pop(execution.root, None)
+    try:
+        await execution.wait_without_catalog(waiting)
+    finally:
+        if dependencies is not None:
+            movable[execution.root] = dependencies

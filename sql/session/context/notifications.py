@@ -3,7 +3,7 @@
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidCatalogNameError, InvalidParameterError
 from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.ports.notifications import CHANNEL_BYTES_MAX, PAYLOAD_BYTES_MAX, Channel, ListenChange, Notification
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.listeners import QUEUE_BYTES_MAX
 from dsdb.sql.session.state.result import Notice, Result
 

@@ -45,8 +45,9 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.ports.transactions import Transaction, TransactionRetryError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.lock_waits import ask_for, wait_granted
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.locks.keeper import LEASE_MS, RENEW_S
 from dsdb.sql.session.locks.lock_rows import Claim, Lock, decode_lease, name_lock, put_queue, read_queue, with_grants
 from dsdb.sql.session.state.session_state import SessionState

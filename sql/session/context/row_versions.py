@@ -2,7 +2,7 @@
 
 from dsdb.sql.bind.scalars.system_columns import VERSION_HINT
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import primary_key
 from dsdb.storage.datum import Datum
 

@@ -4,16 +4,22 @@ Not here: where values come from (`dsdb.sql.sequences`).
 """
 
 from collections.abc import Sequence
+from functools import partial
+
+import msgspec
 
 from dsdb.sql.bind.context.session import current_database, names_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_BY_OID
 from dsdb.sql.errors import ObjectNotInStateError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.context.catalog_moves import check_sequence
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.table_locks import take_implicit
 from dsdb.sql.session.locks.lock_rows import sequence_lock
 from dsdb.sql.text.names import checked_name_parts
@@ -34,7 +40,7 @@ def usable_sequence(execution: Execution, named: int | str, rights: Right) -> Se
             raise UndefinedTableError(f"relation with OID {named} does not exist")
     if not isinstance(found, SequenceDescriptor):
         raise WrongObjectTypeError(f'"{found.name}" is not a sequence')
-    check_sequence(execution.root, found.sequence_id)
+    check_sequence(execution.attempt, found.sequence_id)
     access.check_reached(found, rights)
     return found
 
@@ -49,7 +55,7 @@ async def _lock(sequence: SequenceDescriptor, execution: Execution) -> None:
 async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> list[int]:
     """Take the next values of a sequence for a statement, which currval and lastval know afterwards."""
     await _lock(sequence, execution)
-    values = await execution.next_values(sequence, count)
+    values = await draw_values(execution, sequence, count)
     execution.session.sequence_values[sequence.sequence_id] = values[-1]
     execution.session.last_sequence = sequence.sequence_id
     return values
@@ -81,7 +87,7 @@ async def set_value(execution: Execution, named: int | str, value: int, is_calle
     """Run setval."""
     sequence = usable_sequence(execution, named, Right.UPDATE)
     await _lock(sequence, execution)
-    await execution.set_sequence(sequence, value, is_called=is_called)
+    await set_sequence(execution, sequence, value, is_called=is_called)
     if is_called:
         execution.session.sequence_values[sequence.sequence_id] = value
     return value
@@ -89,7 +95,7 @@ async def set_value(execution: Execution, named: int | str, value: int, is_calle
 
 async def stored_value(execution: Execution, oid: int) -> int | None:
     """Run pg_sequence_last_value(): the last value that any session has taken; None before the first."""
-    value, is_called = await execution.sequence_position(usable_sequence(execution, oid, Right.USAGE | Right.SELECT))
+    value, is_called = await sequence_position(execution, usable_sequence(execution, oid, Right.USAGE | Right.SELECT))
     return value if is_called else None
 
 
@@ -110,3 +116,58 @@ def last_value(execution: Execution) -> int:
         raise ObjectNotInStateError("lastval is not yet defined in this session")
     execution.access.check_reached(sequence, Right.USAGE | Right.SELECT)
     return session.sequence_values[sequence.sequence_id]
+
+
+async def draw_values(execution: Execution, sequence: SequenceDescriptor, count: int) -> list[int]:
+    """Take the next `count` values of a sequence, without a lock and without an effect on currval."""
+    own = _own(execution, sequence)
+    if own is not None:
+        return own.take(sequence, count)
+    committed = await _as_committed(execution, sequence)
+    if execution.attempt.calls is None:
+        return await execution.services.sequences.take(committed, count)
+    # After a restart of the sequence, its earlier values may be given out again.
+    call = ("nextval", committed.sequence_id, committed.generation)
+    return await execution.attempt.calls.many(call, count, partial(execution.services.sequences.take, committed))
+
+
+async def set_sequence(execution: Execution, sequence: SequenceDescriptor, value: int, *, is_called: bool) -> None:
+    """Set the last value of a sequence, or its next one if not is_called."""
+    own = _own(execution, sequence)
+    if own is not None:
+        own.set(sequence, Position(value, is_called))
+    else:
+        call = ("setval", sequence.sequence_id, value, is_called)
+        await execution.once(call, partial(execution.services.sequences.set, sequence, Position(value, is_called)))
+
+
+async def sequence_position(execution: Execution, sequence: SequenceDescriptor, past: Transaction | None = None) -> Position:
+    """Return where a sequence stands.  past: reads at some time; the position is then after all values in rows of that time."""
+    own = _own(execution, sequence) if past is None else None
+    return own.position(sequence) if own is not None else await execution.services.sequences.position(sequence, past)
+
+
+async def settle_sequence(execution: Execution, sequence: SequenceDescriptor) -> Position:
+    """Return where a sequence stands, before its options change."""
+    own = _own(execution, sequence)
+    return own.position(sequence) if own is not None else await execution.services.sequences.settle(sequence)
+
+
+async def _as_committed(execution: Execution, sequence: SequenceDescriptor) -> SequenceDescriptor:
+    """Return a sequence with its latest committed generation, because a restart acts immediately, also on open transactions."""
+    catalogs = execution.services.catalogs
+    if catalogs.is_old:
+        # An idle node may have missed a restart.
+        await catalogs.renew()
+    change = None if execution.draft is None else execution.draft.changes.get(("sequence", sequence.sequence_id))
+    if change is not None and isinstance(change[0], SequenceDescriptor):
+        # Not the generation of the draft: after a rollback, a restart would get the same one.
+        return msgspec.structs.replace(sequence, generation=change[0].generation)
+    newest = (catalogs.newest or execution.catalog).sequence_by_id(sequence.sequence_id)
+    return newest if newest is not None and newest.generation > sequence.generation else sequence
+
+
+def _own(execution: Execution, sequence: SequenceDescriptor) -> OwnSequences | None:
+    if execution.draft is not None and sequence.sequence_id in execution.draft.own_sequences:
+        return execution.attempt.own_sequences
+    return None

@@ -23,7 +23,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError
-from dsdb.sql.session.context.services import Execution
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.memory_limits import memory_limits
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import SessionState
@@ -70,7 +70,7 @@ class SetPlan:
 def change_setting(execution: Execution, name: str, value: str | None, *, is_local: bool) -> None:
     """Change any setting; None resets it.  Raises InsufficientPrivilegeError, and as `SessionState.change_setting` does."""
     session, catalog, key = execution.session, execution.catalog, name.lower()
-    nesting = execution.root.nesting
+    nesting = execution.attempt.nesting
     if key in ("role", "session_authorization") and nesting is not None and (nesting.security_definers or nesting.restrictions):
         place = "security-restricted operation" if nesting.restrictions else "security-definer function"
         raise InsufficientPrivilegeError(f'cannot set parameter "{key}" within {place}')

@@ -29,8 +29,9 @@ from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError
-from dsdb.sql.session.context.lock_waits import LockTimer, ask_for, wait_granted
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.lock_waits import LockTimer, ask_for, wait_for_claim, wait_granted
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.locks.lock_rows import Lock, Target, TargetKind, table_lock
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
@@ -218,7 +219,7 @@ async def present_catalog(execution: Execution) -> Catalog:
 async def check_same_tables(table_ids: Iterable[int], execution: Execution) -> None:
     """Raise TableChangedError if some tables have changed since a statement that does not hold the catalogue took it."""
     transaction, present = execution.session.transaction, await present_catalog(execution)
-    base = execution.root.held if transaction is None or transaction.catalog is None else transaction.catalog
+    base = execution.attempt.held if transaction is None or transaction.catalog is None else transaction.catalog
     if base.version != present.version and any(_relation(each, base) != _relation(each, present) for each in table_ids):
         raise TableChangedError("another transaction has changed a table of the statement")
 
@@ -243,7 +244,7 @@ async def take_implicit(session: SessionState, services: Services, execution: Ex
         unused = [lock for lock in list(locks.of_transaction)[unused_from:] if lock != blocked.lock] if unused_from >= 0 else []
         locks.give_back(unused)
         waiting = wait_granted([claim for claim in claims if claim.lock in locks.claims], session, services)
-        await (waiting if execution is None else execution.wait_for_claim(waiting))
+        await (waiting if execution is None else wait_for_claim(execution, waiting))
         locks.of_transaction.update(dict.fromkeys(unused))
         if execution is not None and not execution.holds_catalog:
             # A reader keeps its snapshot, and that snapshot's catalogue.

@@ -18,11 +18,9 @@ from contextlib import suppress
 import trio
 
 from dsdb.sql.catalog.catalog import Catalog, TableWatch
-from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.session.locks.keeper import LockKeeper
-from dsdb.sql.session.locks.lock_rows import TargetKind
 from dsdb.sql.session.locks.session_locks import SessionLocks
 
 STORE_S = 2.0
@@ -38,15 +36,6 @@ class Watches:
         """Those of the node's newest catalogue."""
         self.sessions: Callable[[], Iterable[SessionLocks]] = tuple
         """Returns the locks of the node's sessions."""
-
-    def has_writers(self) -> bool:
-        """Tell whether a transaction of this node has more than a reader's lock."""
-        return any(lock.mode is not LockMode.ACCESS_SHARE for locks in self.sessions() for lock in locks.of_transaction)
-
-    def has_locks(self, modes: Mapping[int, int], pid: int) -> bool:
-        """Tell whether another session than that of `pid` has a table lock in one of some modes, given as bits by table id."""
-        held = (lock for locks in self.sessions() if locks.pid != pid for lock in locks.of_transaction)
-        return any(target.kind is TargetKind.TABLE and mode.is_among(modes.get(target.number, 0)) for target, mode, _ in held)
 
     async def adopt(self, catalog: Catalog) -> None:
         """Use the watches of the newest catalogue, and store the locks that open transactions have on their tables.  Never raises.

@@ -13,7 +13,7 @@ Not here: running the statements (`session_transaction`).
 """
 
 from collections.abc import Mapping
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -32,7 +32,6 @@ from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import Isolation, Transaction
 from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.state.journal import Journal
-from dsdb.sql.session.state.nesting import OpenObject
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.setting_values import Settings, level_of_mode
 from dsdb.sql.session.state.trigger_queue import DeferredQueue
@@ -52,6 +51,14 @@ class TransactionJob(Protocol):
 
     def end(self, txn: Transaction) -> None:
         """Write the result of the job, just before the transaction commits."""
+
+
+class OpenObject(NamedTuple):
+    """A descriptor of a large object."""
+
+    oid: int
+    can_write: bool
+    position: int = 0
 
 
 class Savepoint(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,11 +5,12 @@
 
 Invariants:
 - The result of a query or of RETURNING has either `rows` or `batches`, also if it has no columns.  Others have neither.
-- The batches are read, or closed, before the session's next statement runs; in a transaction they wait (`cursors.waiting_batches`).
+- The batches are read, or closed, before the session's next statement runs; in a transaction they wait (`waiting_batches`).
 """
 
 from collections.abc import AsyncIterator, Callable
 from operator import attrgetter
+from typing import Any, Protocol
 
 import msgspec
 import pyarrow as pa
@@ -32,6 +33,21 @@ type_of_parameter: Callable[[Parameter], SqlType] = attrgetter("type")
 value_of_parameter: Callable[[Parameter], Datum] = attrgetter("value")
 
 
+class RemainingRows(Protocol):
+    """The rows of an open query that are computed only when they are fetched (implemented by `dsdb.sql.execute.operators.on_demand`)."""
+
+    @property
+    def locks_rows(self) -> bool:
+        """Whether it locks each row when that is fetched."""
+
+    @property
+    def is_over(self) -> bool:
+        """Whether there certainly are no more rows."""
+
+    async def take(self, count: int, execution: Any) -> list[Row]:
+        """Compute so many rows within the `Execution` of a statement, unless they end before.  Raises SqlErrors."""
+
+
 class Result(msgspec.Struct, eq=False):
     """The result of one statement.
 
@@ -50,8 +66,8 @@ class Result(msgspec.Struct, eq=False):
     is_binary: bool = False
     runs: int = 1
     """Runs of the statement that this is the result of: its own, and the first ones of the session's `next_runs`."""
-    rest: object = None
-    """Of `QueryPlan.first_part`: the `RowsOnDemand` that follow `rows`; None if there are no more."""
+    rest: RemainingRows | None = None
+    """Of `QueryPlan.first_part`: the rows that follow `rows`; None if there are no more."""
 
     @property
     def has_rows(self) -> bool:

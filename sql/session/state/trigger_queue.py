@@ -15,13 +15,17 @@ from functools import partial
 from operator import itemgetter
 from typing import Any, Protocol, TypeAlias
 
+import msgspec
+
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import ObjectInUseError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import SqlType
 
 Event: TypeAlias = tuple[Any, ...]
 """A `Handler`, followed by the values of its rows."""
@@ -61,6 +65,28 @@ class Handler(Protocol):
 
     def handle(self, values: Row, execution: Any) -> Awaitable[None]:
         """Fire the trigger, or check the key."""
+
+
+class TriggerEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """Why a trigger's function is called.
+
+    when: BEFORE, AFTER or INSTEAD OF; level: ROW or STATEMENT; operation: INSERT, UPDATE, DELETE or TRUNCATE; schema: of the table.
+    """
+
+    name: str
+    when: str
+    level: str
+    operation: str
+    table: TableDescriptor
+    schema: str
+    arguments: tuple[str, ...]
+    row_type: SqlType
+    old: Row | None = None
+    new: Row | None = None
+    inputs: StatementInputs = NO_INPUTS
+    """Its transition tables."""
+    store_rows: Callable[[], Awaitable[None]] | None = None
+    """Stores the earlier rows of the firing statement.  It is awaited before each statement and subtransaction of the function."""
 
 
 class Transition:

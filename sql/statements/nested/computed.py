@@ -25,7 +25,6 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.calls.frame import Frame
-from dsdb.sql.execute.operators.effects import EFFECTS
 from dsdb.sql.execute.operators.expressions import compile_single_value
 from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Reader, Run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
@@ -35,11 +34,11 @@ from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.resources.worker_thread import without_threads
 from dsdb.sql.routines.languages import Body, language_named
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.services import Execution
-from dsdb.sql.session.state.nesting import Nesting
-from dsdb.sql.session.state.pace import Pace
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import Nesting, Pace
 from dsdb.sql.session.state.result import Notice, Parameter, Result, type_of_parameter, value_of_parameter
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
@@ -139,7 +138,7 @@ class _Computation:
     def __init__(self, function: _Function, last: Sequence[Datum], work: _Work, nesting: Nesting) -> None:
         self.function, self.last, self.work, self.nesting = function, last, work, nesting
         self.root = self.services = self
-        self.pace = work.pace
+        self.attempt = work.pace
         self.catalog, self.session = function.catalog, function.session
         self.access = Access(function.catalog, function.session.current_user)
 
@@ -157,7 +156,7 @@ class _Computation:
             nesting.depth -= 1
 
     def call_routine(self, _: object, call: RoutineCall, arguments: Sequence[Datum]) -> Coroutine[Any, Any, Any]:
-        """See `Services.call_routine`."""
+        """See `RoutineCaller`."""
         return _Computation(self.function.called(call), self.last, self.work, self.nesting).result(arguments)
 
     def plan(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[_Plan, tuple[Datum, ...]]:

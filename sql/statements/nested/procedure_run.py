@@ -19,9 +19,9 @@ from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transactions import DeadlineExceededError, PortError
+from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.context.port_failures import FencedTableError
-from dsdb.sql.session.context.services import Execution, Services
-from dsdb.sql.session.state.nesting import Nesting
+from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
@@ -37,7 +37,9 @@ from dsdb.storage.errors import CorruptionError
 class ProcedureRun:
     """One CALL or DO.  Implements `TransactionControl`."""
 
-    def __init__(self, services: Services, planner: StatementPlanner, transactions: SessionTransactions, session: SessionState) -> None:
+    def __init__(
+        self, services: StatementServices, planner: StatementPlanner, transactions: SessionTransactions, session: SessionState
+    ) -> None:
         self._services = services
         self._planner = planner
         self._transactions = transactions
@@ -90,13 +92,15 @@ class ProcedureRun:
         """See `TransactionControl`."""
         session, ended, root = self._session, self._session.transaction, self._execution
         assert ended is not None, "each part of the procedure has one"
-        root.notices += await self._end(commit=commit)
+        root.attempt.notices += await self._end(commit=commit)
         session.locks.keep_first(0)
         await session.locks.settle()
         transaction = self._begin(ended if chain else None)
         begun = await self._new_execution(transaction)
-        assert root.nesting is not None, "it is running"
-        root.nesting.begin_transaction()
+        assert root.attempt.nesting is not None, "it is running"
+        root.attempt.nesting.begin_transaction()
+        root.attempt.rebase(begun.attempt.held)
+        root.attempt.own_sequences, root.attempt.written = transaction.own_sequences, set()
         root.take_transaction_of(begun)
         session.now, session.caller.reader = transaction.now, StatementReader(root)
 
@@ -115,9 +119,9 @@ class ProcedureRun:
         for renewals in range(ALONE_ATTEMPTS_MAX):
             catalog = session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
             execution = self._attempts.new_execution(session, transaction, catalog, is_held=True)
-            execution.nesting = Nesting(control=self)
+            execution.attempt.nesting = Nesting(control=self)
             try:
-                await leave_catalog(execution, execution.nesting)
+                await leave_catalog(execution, execution.attempt.nesting)
                 break
             except DeadlineExceededError:
                 if renewals + 1 == ALONE_ATTEMPTS_MAX:

@@ -13,9 +13,7 @@ Invariants:
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from copy import copy
 from functools import cache
-from typing import cast
 
 import pyarrow as pa
 
@@ -30,7 +28,6 @@ from dsdb.sql.execute.calls.pauses import commits_with_catalog, follow_catalog, 
 from dsdb.sql.execute.calls.restricted import check_unrestricted
 from dsdb.sql.execute.calls.subtransactions import InnerSavepoint
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
-from dsdb.sql.execute.operators.on_demand import RowsOnDemand
 from dsdb.sql.execute.plans.locked_rows import open_with_effects
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.admin.show import ShowStatement
@@ -44,12 +41,12 @@ from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import are_heavy, is_statement_heavy, mark_statement
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.session.context.catalog_moves import check_found
+from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
 from dsdb.sql.session.context.notifications import ChannelPlan
 from dsdb.sql.session.context.port_failures import finish_error, to_sql_error
-from dsdb.sql.session.context.services import BlockNeededError, Execution, Plan
 from dsdb.sql.session.context.table_locks import TableChangedError, check_same_tables
+from dsdb.sql.session.state.attempt import PAUSE_COST, Pace
 from dsdb.sql.session.state.cursor import Cursor
-from dsdb.sql.session.state.pace import PAUSE_COST, Pace
 from dsdb.sql.session.state.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
 from dsdb.sql.statements.attempt import checked_reads, enter_tables, finish_statement
 from dsdb.sql.statements.audited import note_failure, note_statement
@@ -96,7 +93,7 @@ class NestedStatements:
             if known.compute is None:
                 return None
             values = known.values(parameters, session.statement_values())
-            if are_heavy(values) and not _take_long_arrays(values, frame.execution.pace):
+            if are_heavy(values) and not _take_long_arrays(values, frame.execution.attempt):
                 return None
             return known.type, known.compute((), values)
         except SqlError as error:
@@ -107,7 +104,7 @@ class NestedStatements:
         self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], context: tuple[object, ...]
     ) -> KnownScalar:
         session = frame.execution.session
-        frame.execution.pace.work += PLANNING_WORK
+        frame.execution.attempt.work += PLANNING_WORK
         inputs, session.inputs = session.inputs, frame.inputs
         try:
             cached = self._planner.plan(session, statement.parsed, parameters, frame.execution.root.catalog)
@@ -144,13 +141,14 @@ class NestedStatements:
             return plan.first_part(execution, first_count) if type(plan) is QueryPlan and plan.has_effects else plan.run(execution)
 
         async def next_part(execution: Execution) -> None:
-            result.rows = await rest.take(count, execution)
+            assert result.rest is not None, "the loop checks it"
+            result.rows = await result.rest.take(count, execution)
 
         result, found = await self._run(frame, statement.parsed, parameters, first_part if is_loop else None)
         if found is None or not len(found):
-            result.rows, rest = result.rows if found is None else [], cast(RowsOnDemand, result.rest)
+            result.rows = result.rows if found is None else []
             yield result
-            while result.rest is not None and not rest.is_over:
+            while result.rest is not None and not result.rest.is_over:
                 await self.within_statement(frame, next_part)
                 yield result
             return
@@ -198,9 +196,9 @@ class NestedStatements:
         session, root = execution.session, execution.root
         if frame.store_rows is not None:
             await frame.store_rows()
-        root.pace.work += STATEMENT_WORK
-        if root.pace.work >= PAUSE_COST:
-            await root.pace.pause()
+        root.attempt.work += STATEMENT_WORK
+        if root.attempt.work >= PAUSE_COST:
+            await root.attempt.pause()
         of_caller = session.inputs, session.next_runs, is_statement_heavy()
         session.inputs, session.next_runs = frame.inputs, ()
         try:
@@ -332,11 +330,11 @@ async def _run_at_own_snapshot(
         # Only a block checks its catalogue again after reads at later timestamps.
         raise BlockNeededError
     frame.nesting.has_newer_reads = True
-    savepoint, notices, runs = InnerSavepoint(frame.execution), len(root.notices), 0
+    savepoint, notices, runs = InnerSavepoint(frame.execution), len(root.attempt.notices), 0
     locks, tables = session.locks.changes, len(session.locks.of_transaction)
 
     def is_behind() -> bool:
-        return bool(cached.tables) and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.held))
+        return bool(cached.tables) and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.attempt.held))
 
     try:
         while True:
@@ -354,7 +352,7 @@ async def _run_at_own_snapshot(
                 if runs == RUNS_MAX or locks != session.locks.changes:
                     raise
                 await savepoint.roll_back(keeps_locks=True)
-                del root.notices[notices:]
+                del root.attempt.notices[notices:]
                 if isinstance(error, TableChangedError):
                     await follow_catalog(frame.execution, tables)
                     cached = await planner.plan_in_thread(session, statement, parameters, root.catalog)
@@ -367,11 +365,11 @@ async def _run_once(
 ) -> tuple[Result, pa.Table | None]:
     caller, nesting, plan = frame.execution, frame.nesting, cached.plan
     root, session = caller.root, caller.session
-    execution, before = _execution_within(caller, frame.is_volatile), root.catalog
+    execution, before = caller.for_nested(root.whole_txn if frame.is_volatile and not session.reads_past else caller.txn), root.catalog
     execution.text, execution.tables, execution.plan = statement.text, cached.tables, plan
     execution.parameters = cached.values(parameters, session.statement_values())
     mark_statement(cached.is_long or are_heavy(list(map(value_of_parameter, parameters))))
-    check_found(root, cached.tables)
+    check_found(root.attempt, cached.tables)
     nesting.tables |= cached.tables
     nesting.is_writing |= plan.is_writing
     await enter_tables(cached, execution)
@@ -397,17 +395,6 @@ async def _run_once(
     for notice in result.notices:
         frame.notice(notice)
     return result, found
-
-
-def _execution_within(caller: Execution, is_volatile: bool) -> Execution:
-    """Return the execution of a nested statement.  It shares the notices and the written tables with its caller."""
-    root, execution = caller.root, copy(caller)
-    execution.outermost, execution.caller = root, caller
-    execution.txn = root.whole_txn if is_volatile and not caller.session.reads_past else caller.txn
-    execution.catalog, execution.draft = root.catalog, root.draft
-    execution.holds_catalog = execution.is_alone = execution.has_locked = False
-    execution.forget_statement()
-    return execution
 
 
 def _check_unused(caller: Execution, before: Catalog, after: Catalog, statement: ParsedStatement) -> None:

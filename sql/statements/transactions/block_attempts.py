@@ -25,8 +25,8 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyExistsError, TransactionRetryError
 from dsdb.sql.session.context.advisory_locks import ADVISORY_FUNCTIONS
-from dsdb.sql.session.context.catalog_moves import version_at
-from dsdb.sql.session.context.services import Execution, Plan, Services
+from dsdb.sql.session.context.execution import Execution, Plan, StatementServices
+from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Parameter, Result
@@ -52,7 +52,7 @@ LEASE_MARGIN = from_milliseconds(3_000)
 class BlockAttempts:
     """Runs attempts at the statements in the transaction blocks of a node."""
 
-    def __init__(self, services: Services, planner: StatementPlanner) -> None:
+    def __init__(self, services: StatementServices, planner: StatementPlanner) -> None:
         self._services = services
         self._planner = planner
 
@@ -127,34 +127,31 @@ class BlockAttempts:
         return Execution(
             self._services,
             session,
+            Attempt(catalog, catalog, transaction.calls, may_wait=transaction.may_wait, own_sequences=transaction.own_sequences),
             catalog if transaction.draft is None else transaction.draft.catalog,
-            catalog,
             transaction.txn,
             is_in_block=True,
             is_alone=transaction.is_alone,
-            may_wait=transaction.may_wait,
             holds_catalog=is_held,
             draft=transaction.draft,
-            own_sequences=transaction.own_sequences,
-            calls=transaction.calls,
         )
 
     async def note_statement(self, transaction: OpenTransaction, execution: Execution, *, is_held: bool) -> None:
         """Add to a transaction what a statement and its nested ones have used.  Raises SerializationError."""
-        plan, nesting, has_newer_reads = execution.plan, execution.nesting, execution.has_locked and not is_held
+        plan, nesting, has_newer_reads = execution.plan, execution.attempt.nesting, execution.has_locked and not is_held
         assert plan is not None, "it has run"
         is_query = not plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
         if transaction.txn.isolation is not Isolation.READ_COMMITTED:
             transaction.used |= shared_tables(execution.used_tables, execution.catalog)
         elif not is_query or nesting is not None:
             # The commit checks no plain read.
-            transaction.used |= shared_tables(execution.session.locks.locked_tables() | execution.written, execution.catalog)
+            transaction.used |= shared_tables(execution.session.locks.locked_tables() | execution.attempt.written, execution.catalog)
         if nesting is not None:
             transaction.has_written |= nesting.is_writing
             has_newer_reads |= nesting.has_left_catalog and (execution.has_locked or nesting.has_newer_reads)
-        if execution.written:
-            transaction.written |= execution.written
-            transaction.writers |= dict.fromkeys(execution.written, shortened(execution.text))
+        if execution.attempt.written:
+            transaction.written |= execution.attempt.written
+            transaction.writers |= dict.fromkeys(execution.attempt.written, shortened(execution.text))
         transaction.draft = execution.draft
         if has_newer_reads and transaction.catalog is not None:
             await self._check_catalog_after_locks(execution.session, transaction, transaction.catalog)
@@ -213,15 +210,15 @@ class BlockAttempts:
 
 async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan: Plan) -> None:
     """Give a transaction the catalogue of its first statement that needs one."""
-    has_kept = execution.nesting is not None and execution.nesting.has_left_catalog
+    has_kept = execution.attempt.nesting is not None and execution.attempt.nesting.has_left_catalog
     if not has_kept and (plan.is_reading or plan.is_writing or execution.draft is not None):
         # This version is still held, so it was valid at the read timestamp of the whole transaction.
         if not _needs_no_timestamp(transaction, execution, plan):
             await execution.check_lease()
-        if (execution.held.fences or execution.moves is not None) and transaction.read_only and not transaction.is_historical:
+        if (execution.attempt.held.fences or execution.attempt.left) and transaction.read_only and not transaction.is_historical:
             await _check_is_newest(execution)
-        transaction.use_catalog(execution.held)
-    if execution.moves is not None:
+        transaction.use_catalog(execution.attempt.held)
+    if execution.attempt.left:
         _follow_moves(transaction, execution)
 
 
@@ -236,7 +233,7 @@ def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan
     # A cursor or a portal may read later, and needs its snapshot now.
     has_all_rows = isinstance(plan, QueryPlan) and not execution.session.portal_rows_max
     recent = txn.recent_timestamp() if plan.is_writing or (has_all_rows and (execution.has_locked or transaction.has_written)) else None
-    return recent is not None and recent + LEASE_MARGIN < execution.leased.lease_expiration
+    return recent is not None and recent + LEASE_MARGIN < execution.attempt.leased.lease_expiration
 
 
 async def _check_is_newest(execution: Execution) -> None:
@@ -248,16 +245,16 @@ async def _check_is_newest(execution: Execution) -> None:
     if txn.isolation is not Isolation.READ_COMMITTED:
         read_ts = await txn.read_timestamp()
         # The statement may have moved behind a fence, or past the change, while it waited for the timestamp.
-        kept = execution.held if execution.moves is None else version_at(execution.moves, read_ts)
+        kept = execution.attempt.version_at(read_ts)
         if kept.fences and await read_version(execution.services.begin(read_ts=read_ts)) != kept.version:
             raise DeadlineExceededError("the catalogue was changed just before the transaction began")
 
 
 def _follow_moves(transaction: OpenTransaction, execution: Execution) -> None:
     """Give a transaction the version that its first statement held at the read timestamp.  Raises DeadlineExceededError, SqlErrors."""
-    moves, txn = execution.moves, transaction.txn
+    attempt, txn = execution.attempt, transaction.txn
     # Under READ COMMITTED the next statement takes the present version anyway.
-    if moves is not None and transaction.catalog is not None and txn.read_ts is not None and txn.isolation is not Isolation.READ_COMMITTED:
-        catalog = version_at(moves, txn.read_ts)
+    if attempt.left and transaction.catalog is not None and txn.read_ts is not None and txn.isolation is not Isolation.READ_COMMITTED:
+        catalog = attempt.version_at(txn.read_ts)
         execution.draft = None if execution.draft is None else execution.draft.onto(catalog)
         transaction.use_catalog(catalog)

@@ -45,9 +45,10 @@ from dsdb.sql.ports.transactions import (
     TransactionRetryError,
 )
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.context.notifications import ChannelPlan
 from dsdb.sql.session.context.port_failures import FencedTableError
-from dsdb.sql.session.context.services import Plan, Services
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.conflicts import ReplayCounters
 from dsdb.sql.session.state.journal import Mark, Ran, StreamRecorder, failure_of

@@ -54,6 +54,7 @@ from dsdb.sql.ports.transactions import (
 )
 from dsdb.sql.session.context.as_of import past_timestamp
 from dsdb.sql.session.context.counts import report_committed
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.context.exported_snapshots import import_snapshot
 from dsdb.sql.session.context.port_failures import (
     RETRY_HINT,
@@ -62,7 +63,6 @@ from dsdb.sql.session.context.port_failures import (
     fenced_table,
     to_sql_error,
 )
-from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.context.table_locks import take_implicit
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.journal import Journal
@@ -93,7 +93,7 @@ _NOT_IN_BLOCK = Notice("SET TRANSACTION can only be used in transaction blocks",
 class SessionTransactions:
     """Runs the statements of a node's sessions that begin, end, or belong to transactions."""
 
-    def __init__(self, services: Services, planner: StatementPlanner) -> None:
+    def __init__(self, services: StatementServices, planner: StatementPlanner) -> None:
         self._services = services
         self._attempter = BlockAttempts(services, planner)
         self._replayer = Replayer(services, self._attempter)

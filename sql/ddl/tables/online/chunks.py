@@ -13,6 +13,7 @@ Invariants:
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Protocol, TypeVar
 
 import pyarrow as pa
@@ -32,7 +33,10 @@ from dsdb.sql.ports.transactions import (
     TransactionRetryError,
 )
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.counts import note_job_rows
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.sequence_calls import draw_values
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.storage.columnar.blocks.provisional import RowAction
@@ -80,8 +84,8 @@ class BlockParts:
     def __init__(self, execution: Execution) -> None:
         self._execution = execution
         self.values = execution.parameters
-        self.next_values = execution.next_values
-        self.note: Callable[[int], None] = execution.note_job_rows
+        self.next_values = partial(draw_values, execution)
+        self.note: Callable[[int], None] = partial(note_job_rows, execution)
 
     def reader(self) -> Transaction:
         """Return the transaction."""

@@ -24,7 +24,8 @@ from dsdb.sql.errors import QueryCanceledError, UndefinedTableError
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.services import Execution, Services
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.setting_values import Settings
 
@@ -50,8 +51,7 @@ class WholeChange:
         """Run the statement, and commit it with the end of the job.  Raises SqlErrors."""
         session = SessionState(database=database, user=self._whole.user)
         session.restore_settings(Settings({**session.settings, **dict(self._whole.settings)}))
-        assert services.run_alone is not None, "the node has an executor"
-        await services.run_alone(session, self._statement, (), self)
+        await services.run_job(session, self._statement, self)
 
     def begin(self, editor: CatalogEditor, names: Names) -> None:
         """Remove the PendingChange in the transaction's draft.  Raises SqlErrors if the statement must not run."""

@@ -11,15 +11,16 @@ from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
+from dsdb.sql.large_objects.functions import call_function
 from dsdb.sql.session.context.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.session.context.advisory_locks import ADVISORY_FUNCTIONS
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.exported_snapshots import export_snapshot
 from dsdb.sql.session.context.id_snapshots import current_snapshot
 from dsdb.sql.session.context.notifications import notify
 from dsdb.sql.session.context.replication_slots import SLOT_FUNCTIONS
 from dsdb.sql.session.context.row_versions import row_version
 from dsdb.sql.session.context.sequence_calls import next_value, set_value, stored_value
-from dsdb.sql.session.context.services import Execution
 from dsdb.sql.session.context.setting_changes import change_setting
 from dsdb.storage.datum import Datum
 
@@ -73,10 +74,10 @@ async def _cursor_key(execution: Execution, name: str | None, table_id: int, tab
 
 
 def _of_large_objects(name: str, execution: Execution, *values: Datum) -> Awaitable[Any]:
-    return execution.services.call_large_objects(execution, name, values)
+    return call_function(execution, name, values)
 
 
-EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
+_FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     "nextval": next_value,
     "setval": set_value,
     "pg_sequence_last_value": stored_value,
@@ -100,8 +101,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     **SLOT_FUNCTIONS,
     **{name: partial(_of_large_objects, name) for name in LARGE_OBJECT_FUNCTIONS},
 }
-"""By name.  Each takes the execution and the values of its arguments."""
-REPEATED = frozenset(
+_REPEATED = frozenset(
     {"nextval", "setval", "set_config", "pg_notify", "pg_sequence_last_value", "CURSOR_KEY", "ROW_VERSION"}
     | OF_SNAPSHOTS
     | LARGE_OBJECT_FUNCTIONS
@@ -109,9 +109,10 @@ REPEATED = frozenset(
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
 
 
-def effect_of(name: str) -> Callable[..., Awaitable[Any]]:
-    """Return a function of EFFECTS.  When its statement runs again, it gives its earlier results without another effect."""
-    function = EFFECTS[name]
-    if name in REPEATED:
-        return function
-    return lambda execution, *values: execution.once((name, *values), partial(function, execution, *values))
+def _recorded(name: str) -> Callable[..., Awaitable[Any]]:
+    """Return a function that gives its earlier results, without another effect, when its statement runs again."""
+    return lambda execution, *values: execution.once((name, *values), partial(_FUNCTIONS[name], execution, *values))
+
+
+EFFECTS = {name: function if name in _REPEATED else _recorded(name) for name, function in _FUNCTIONS.items()}
+"""For `StatementServices.effects`."""

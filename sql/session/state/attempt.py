@@ -1,0 +1,151 @@
+"""The state of one attempt at a client's statement, which its routines and nested statements share.
+
+Each retry of the statement gets a new `Attempt`.
+
+Invariants:
+- An attempt has one count of work.  Its trials, inner plans, routines and nested statements all add to it, however little each does.
+
+Not here: the state of a single statement, nested or not (`dsdb.sql.session.context.execution`).
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol
+
+import msgspec
+import trio
+
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.functions.call_record import CallRecord
+from dsdb.sql.ports.transactions import DeadlineExceededError
+from dsdb.sql.sequences.own_sequences import OwnSequences
+from dsdb.sql.session.state.open_transaction import OpenObject
+from dsdb.sql.session.state.result import Notice
+from dsdb.storage.timestamp import Timestamp
+
+PAUSE_COST = 1_000
+"""Other tasks run after so much work, in the unit of `Estimate.cost`.  That takes one to three milliseconds."""
+
+
+class Pace(msgspec.Struct, eq=False, kw_only=True):
+    """Counts work, so that a statement yields to other tasks every few milliseconds."""
+
+    work: int = 0
+    """Work since other tasks have last run."""
+
+    async def pause(self) -> None:
+        """Let other tasks run."""
+        self.work = 0
+        await trio.lowlevel.checkpoint()
+
+
+class TransactionControl(Protocol):
+    """Ends the transactions of a procedure (implemented by `dsdb.sql.statements.nested.procedure_run`)."""
+
+    async def end_transaction(self, *, commit: bool, chain: bool) -> None:
+        """Commit or roll back, and begin the next transaction.  chain: with the same level and access mode.  Raises SqlErrors."""
+
+
+class RunningCall(Protocol):
+    """A call in progress that can say where it is."""
+
+    def stack(self) -> list[str]:
+        """Return the lines of an error's context for this call and for those around it."""
+
+
+class Nesting(msgspec.Struct, eq=False):
+    """The calls of routines within an attempt."""
+
+    control: TransactionControl | None = None
+    """None unless the statement is CALL or DO outside a transaction block."""
+    innermost: RunningCall | None = None
+    last_procedure: RoutineDescriptor | None = None
+    """The procedure that has returned last."""
+    depth: int = 0
+    """Number of calls in progress."""
+    atomic: int = 0
+    """Number of those that must not end the transaction: functions, and procedures with SECURITY DEFINER or SET."""
+    subtransactions: int = 0
+    trigger_depth: int = 0
+    security_definers: int = 0
+    restrictions: int = 0
+    """Number of the operations in progress that run as an owner (`restricted`)."""
+    notice_chars: int = 0
+    turns: int = 0
+    """Turns of all loops."""
+    has_left_catalog: bool = False
+    """Whether the statement has released the catalogue, after checking that the lease covers its read timestamp."""
+    has_newer_reads: bool = False
+    """Whether nested statements have read at later timestamps than that."""
+    has_just_begun: bool = False
+    """Whether a procedure has ended a transaction, and run no statement in the next one yet."""
+    is_writing: bool = False
+    tables: set[int] = set()
+    """Ids of the tables in the nested statements."""
+    open_objects: Mapping[int, OpenObject] | None = None
+    """The descriptors of large objects as this run of the statement has left them; None until it uses one."""
+
+    def begin_transaction(self) -> None:
+        """Forget what the statements of an ended transaction have done."""
+        self.has_newer_reads, self.is_writing, self.tables = False, False, set()
+        self.has_just_begun, self.open_objects = True, {}
+
+
+class HeldVersion(msgspec.Struct, frozen=True):
+    """A version of the catalogue that a statement has held, and the timestamps at which it did."""
+
+    catalog: Catalog
+    since: Timestamp
+    until: Timestamp
+
+    def covers(self, ts: Timestamp) -> bool:
+        """Tell whether the version was held at a timestamp."""
+        return self.since <= ts < self.until
+
+
+class Attempt(Pace, eq=False):
+    """One attempt at a client's statement."""
+
+    held: Catalog
+    """The version of the catalogue that it began with, and in which it looks up names."""
+    leased: Catalog
+    """The version that it holds, or has held last.  The lease of this one must cover its reads and its commit."""
+    calls: CallRecord | None = None
+    """Records the calls with effects, and answers those that an earlier attempt has made."""
+    is_retry: bool = False
+    """Whether an earlier attempt, outside a block, has met a conflict."""
+    began: float = 0.0
+    """When it began, outside a block, by `Services.clock`."""
+    may_wait: bool = True
+    """Whether it waits for rows that others have locked, or fails."""
+    own_sequences: OwnSequences | None = None
+    """Those of its transaction block."""
+    notices: list[Notice] = []
+    """Messages for the client."""
+    written: set[int] = set()
+    """Ids of the tables whose rows it has changed."""
+    nesting: Nesting | None = None
+    """None until it calls a routine."""
+    own_block: RoutineDescriptor | None = None
+    """The block of the client's DO, which needs no further trust."""
+    left: Sequence[HeldVersion] = ()
+    """Empty until `catalog_moves` gives it a later version; then its first version, and some of those between."""
+    is_waiting: bool = False
+    """Whether it has released its version for the time of a wait."""
+    grace_until: float | None = None
+    """Until when it may keep a version that is no longer the newest."""
+    is_committing: bool = False
+    """Outside a block: whether its commit may be under way."""
+
+    def rebase(self, catalog: Catalog) -> None:
+        """Go on as if the attempt had begun with another version of the catalogue."""
+        self.held, self.leased, self.left = catalog, catalog, ()
+
+    def version_at(self, read_ts: Timestamp) -> Catalog:
+        """Return the version that it held at its read timestamp.  Raises DeadlineExceededError."""
+        if not self.left or read_ts >= self.leased.known_from:
+            return self.leased
+        for each in self.left:
+            if each.covers(read_ts):
+                return each.catalog
+        raise DeadlineExceededError("the catalogue was changed while the statement waited for a timestamp")
