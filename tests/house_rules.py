@@ -56,19 +56,20 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.ddl.routines", "dsdb.sql.ddl.sequences"), "the kinds that tables use"),
     (("dsdb.sql.ddl.core",), "what all schema changes share"),
     (("dsdb.sql.routines",), "the bodies of functions and procedures in SQL, PL/pgSQL and Python"),
+    (("dsdb.sql.cursors", "dsdb.sql.replication"), "DECLARE and FETCH; replication slots, and the writes of subscriptions"),
     (("dsdb.sql.execute",), "runs queries and writes"),
-    (("dsdb.sql.execute.plans",), "compiles and runs the plans of queries, writes, COPY and cursors"),
+    (("dsdb.sql.execute.plans",), "compiles and runs the plans of queries, writes and COPY"),
     (("dsdb.sql.execute.writes",), "the steps that write rows"),
-    (("dsdb.sql.execute.calls",), "the frame, settings and savepoints of a running routine or trigger"),
     (("dsdb.sql.execute.operators",), "the row executor"),
     (("dsdb.sql.execute.engine_queries",), "runs the stages of a query in the engine"),
-    (("dsdb.sql.session",), "the state of a session, and the context of its statements"),
-    (("dsdb.sql.session.context",), "one attempt at a statement: the node's services, its catalogue, locks and time"),
-    (("dsdb.sql.session.state",), "the state of a session: settings, open transaction, cursors"),
-    (
-        ("dsdb.sql.session.locks", "dsdb.sql.sequences", "dsdb.sql.duckdb.engine"),
-        "replicated locks; counters; DuckDB and the workers for Python",
-    ),
+    (("dsdb.sql.history",), "reads of the past"),
+    (("dsdb.sql.session",), "a session and the context of its statements"),
+    (("dsdb.sql.session.commands",), "the statements and functions that act on a session"),
+    (("dsdb.sql.session.locks",), "how statements take advisory locks and table locks"),
+    (("dsdb.sql.session.context",), "what a running plan gets: the node's services, and its execution"),
+    (("dsdb.sql.session.state",), "what lasts for a session, a transaction or an attempt"),
+    (("dsdb.sql.session.settings",), "the kinds of settings, and their values"),
+    (("dsdb.sql.locks", "dsdb.sql.sequences", "dsdb.sql.duckdb.engine"), "replicated locks; counters; DuckDB and the workers for Python"),
     (("dsdb.sql.plan",), "decides how queries run, and runs nothing"),
     (("dsdb.sql.plan.explain",), "prints plans"),
     (("dsdb.sql.plan.tree",), "builds the tree of operators, and chooses the executor of each part"),
@@ -156,7 +157,7 @@ TYPE_TESTERS_MAX = 70
 """Modules outside `sql/types` that name a member of TypeName.  The number may only shrink."""
 
 READERS = (
-    *("sql/types/", "sql/session/state/", "dsdb/protocol/postgres/"),
+    *("sql/types/", "sql/session/state/", "sql/session/settings/", "dsdb/protocol/postgres/"),
     *("sql/functions/json/", "sql/functions/numbers/", "sql/functions/texts/", "sql/functions/times/"),
 )
 """Folders that read texts as PostgreSQL does."""

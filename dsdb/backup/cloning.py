@@ -38,10 +38,10 @@ from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.databases import add_database
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, InvalidParameterError, ObjectInUseError, SqlError
+from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.routines.python.trust import untrusted_warnings
-from dsdb.sql.session.context.as_of import past_timestamp
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp

@@ -63,9 +63,9 @@ from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.routines.python.trust import check_restored
 from dsdb.sql.sequences.counting import counting_of
+from dsdb.sql.session.commands.sequences import set_sequence
 from dsdb.sql.session.context.counts import note_changed
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.sequence_calls import set_sequence
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.text.names import quoted_name

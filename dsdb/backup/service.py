@@ -34,10 +34,10 @@ from dsdb.sql.errors import (
     SqlError,
     WrongObjectTypeError,
 )
+from dsdb.sql.history.as_of import moment_of
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest, BackupStatement, ListBackupsStatement, RestoreStatement
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.as_of import moment_of
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row

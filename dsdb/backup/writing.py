@@ -57,11 +57,11 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
+from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.transfer.backups import BackupStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.as_of import past_timestamp
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import Span

@@ -19,10 +19,8 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.runner import SILENT_S, FailureDetector
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.transactions import PortError, Transaction
-from dsdb.sql.session.context.services import Services
-from dsdb.sql.session.locks.keeper import HOLD_S, POLL_S, ROUND_TARGETS_MAX
-from dsdb.sql.session.locks.lock_rows import (
+from dsdb.sql.locks.keeper import HOLD_S, POLL_S, ROUND_TARGETS_MAX
+from dsdb.sql.locks.lock_rows import (
     LeaseId,
     LockLease,
     Target,
@@ -34,6 +32,8 @@ from dsdb.sql.session.locks.lock_rows import (
     read_queues,
     with_grants,
 )
+from dsdb.sql.ports.transactions import PortError, Transaction
+from dsdb.sql.session.context.services import Services
 
 log = logging.getLogger("dsdb.jobs")
 

@@ -15,9 +15,9 @@ from dsdb.sql.catalog.catalog import TableWatch
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import read_watches
 from dsdb.sql.errors import SqlError
+from dsdb.sql.locks.lock_rows import Target, TargetKind, decode_queue
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.session.context.services import Services
-from dsdb.sql.session.locks.lock_rows import Target, TargetKind, decode_queue
 
 INTERVAL_S = 1.0
 """Time between two looks at the watches."""

@@ -9,7 +9,7 @@ import msgspec
 from dsdb.jobs.version_holds import VersionHolds
 from dsdb.sql.catalog.jobs.replication_slots import Retention, Slot, delete_slot, put_slot
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.replication_slots import existing_slots
+from dsdb.sql.replication.slots import existing_slots
 
 log = logging.getLogger("dsdb.jobs")
 

@@ -14,10 +14,10 @@ from dsdb.node.cluster.node_directory import Directory
 from dsdb.oracle import OracleClient
 from dsdb.rpc import Method, MethodKind, NotSent, Peers, RpcError
 from dsdb.sql.ddl.core.lock_holders import session_locks
+from dsdb.sql.locks.keeper import Blocking
+from dsdb.sql.locks.lock_rows import SessionLock, Target
+from dsdb.sql.locks.session_locks import SessionLocks
 from dsdb.sql.session.context.execution import StatementServices
-from dsdb.sql.session.locks.keeper import Blocking
-from dsdb.sql.session.locks.lock_rows import SessionLock, Target
-from dsdb.sql.session.locks.session_locks import SessionLocks
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Blockers, session_party
 
@@ -37,7 +37,7 @@ async def serve_session_locks(services: StatementServices, table_ids: Sequence[i
 
 
 class NodeLocks:
-    """Runs the keeper and the jobs of locks.  Implements `dsdb.sql.session.locks.keeper.LockSignals`."""
+    """Runs the keeper and the jobs of locks.  Implements `dsdb.sql.locks.keeper.LockSignals`."""
 
     def __init__(
         self,

@@ -3,7 +3,7 @@
 Start with `commit_stream`.  It reads the tables that `sources` selects into `sorted_changes`, and `transactions` encodes them, through
 `relations`, in an order that `update_order` refines.  `rewrites` finds the changes of a table that was written anew.
 
-Not here: slots (`dsdb.sql.session.context.replication_slots`), and the connection (`dsdb.session.postgres.replication`).
+Not here: slots (`dsdb.sql.replication.slots`), and the connection (`dsdb.session.postgres.replication`).
 """
 
 from dsdb.publishing.commit_stream import CommitStream, VersionsGoneError

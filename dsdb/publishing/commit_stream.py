@@ -44,10 +44,10 @@ from dsdb.sql.errors import (
     ObjectNotInStateError,
     UndefinedObjectError,
 )
+from dsdb.sql.history.table_changes import stored_changes
 from dsdb.sql.ports.transactions import PortError, VersionBatch
 from dsdb.sql.session.context.services import Services
-from dsdb.sql.session.context.table_changes import stored_changes
-from dsdb.sql.session.state.setting_values import Settings
+from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 from dsdb.storage.keys import Span, decode_index_prefix, index_prefix, point_span, prefix_span
 from dsdb.storage.timestamp import Timestamp, after, before, from_milliseconds

@@ -33,9 +33,9 @@ from dsdb.sql.pg_catalog.catalog_view import CatalogView
 from dsdb.sql.pg_catalog.functions.identities import row_with
 from dsdb.sql.pg_catalog.reg_types import write_object
 from dsdb.sql.session.context.execution import Execution, StatementServices
+from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.session.state.setting_values import Settings
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.types.named_objects import object_conversion

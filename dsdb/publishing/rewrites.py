@@ -12,8 +12,8 @@ from functools import partial
 from typing import TypeAlias
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.history.table_changes import stored_pages
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.table_changes import stored_pages
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import index_prefix
 

@@ -9,7 +9,7 @@ from dsdb.session.port import StatementPort
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transaction_status import Begin
-from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import SqlType

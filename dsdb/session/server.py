@@ -38,14 +38,14 @@ from dsdb.session.web_client import APPLICATION
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
+from dsdb.sql.locks.session_locks import SessionLocks
 from dsdb.sql.ports.audit import AuditSink
 from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
 from dsdb.sql.ports.counters import SESSION_PID, Counters
+from dsdb.sql.replication.slots import check_may_replicate
 from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
-from dsdb.sql.session.context.replication_slots import check_may_replicate
+from dsdb.sql.session.commands.settings import begin_settings
 from dsdb.sql.session.context.services import Services
-from dsdb.sql.session.context.setting_changes import begin_settings
-from dsdb.sql.session.locks.session_locks import SessionLocks
 from dsdb.sql.session.state.session_state import SessionState
 
 _LOG = logging.getLogger(__name__)

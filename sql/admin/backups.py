@@ -29,7 +29,7 @@ from dsdb.sql.parse.transfer.backups import (
 )
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.commands.administration import check_superuser
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row

@@ -33,7 +33,7 @@ from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
 from dsdb.sql.pg_catalog.system.tables import cluster_setting_rows, cluster_settings
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.administration import cancel_session, check_superuser
+from dsdb.sql.session.commands.administration import cancel_session, check_superuser
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.index_table import index_table, is_inverted

@@ -20,7 +20,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.parse.transfer.changefeeds import AlterFeedStatement, CreateFeedStatement, DropFeedStatement, FeedStatement
-from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.commands.administration import check_superuser
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.partitions.tree import refuse_partitioned

@@ -26,11 +26,11 @@ from dsdb.sql.pg_catalog.system.statistics import statistics_of_table
 from dsdb.sql.pg_catalog.system.tables import job_rows, node_rows, replicas_text
 from dsdb.sql.ports.cluster import NO_NOTE, ProblemInfo, RangeInfo
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.commands.administration import check_superuser
 from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.settings.kinds import OWN_SETTING, SETTINGS, SPELLINGS
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import is_plain_setting
-from dsdb.sql.session.state.setting_kinds import OWN_SETTING, SETTINGS, SPELLINGS
 from dsdb.sql.table.index_table import index_tables
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT, TIMESTAMPTZ, SqlType

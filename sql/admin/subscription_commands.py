@@ -47,7 +47,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.transfer.subscriptions import SubscriptionStatement
 from dsdb.sql.ports.publishers import Publisher, SourceError
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.commands.administration import check_superuser
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.text.names import quoted_name

@@ -65,7 +65,7 @@ class Fence(msgspec.Struct, frozen=True, array_like=True):
 
 
 class TableWatch(msgspec.Struct, frozen=True, array_like=True):
-    """Makes statements store their locks on a table, because LOCK TABLE uses it (`dsdb.sql.session.locks.watches`).
+    """Makes statements store their locks on a table, because LOCK TABLE uses it (`dsdb.sql.locks.watches`).
 
     modes: the bits of the `LockMode`s concerned; version: of the catalogue, since which the watch is as it is.
     """

@@ -31,9 +31,9 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.databases import AlterDatabaseStatement, CreateDatabaseStatement, DatabaseFlags, DropDatabaseStatement
-from dsdb.sql.session.context.administration import end_sessions_of
+from dsdb.sql.replication.slots import existing_slots
+from dsdb.sql.session.commands.administration import end_sessions_of
 from dsdb.sql.session.context.execution import Execution, Plan
-from dsdb.sql.session.context.replication_slots import existing_slots
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import SessionState
 

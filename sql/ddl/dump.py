@@ -57,8 +57,8 @@ from dsdb.sql.ddl.tables.text import (
 from dsdb.sql.ddl.tables.triggers import trigger_texts
 from dsdb.sql.ddl.types.domains import Domain
 from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.session.commands.sequences import sequence_position
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.sequence_calls import sequence_position
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import TEXT

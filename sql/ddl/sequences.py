@@ -32,8 +32,8 @@ from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement, SequenceOptions
+from dsdb.sql.session.commands.sequences import sequence_position, settle_sequence
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.sequence_calls import sequence_position, settle_sequence
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name

@@ -37,9 +37,9 @@ from dsdb.sql.errors import (
     ObjectNotInStateError,
     WrongObjectTypeError,
 )
-from dsdb.sql.execute.calls.restricted import restricted_to
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
+from dsdb.sql.routines.security import restricted_to
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.types.sql_type import plain_type

@@ -21,12 +21,12 @@ from dsdb.sql.catalog.object_ids import role_id_of_oid, role_oid
 from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
 from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.errors import InsufficientPrivilegeError, ReadOnlyTransactionError, UndefinedObjectError, UniqueViolationError
-from dsdb.sql.execute.calls.frame import Frame
-from dsdb.sql.execute.calls.own_settings import own_settings
 from dsdb.sql.ports.transactions import DeadlineExceededError, Transaction
-from dsdb.sql.session.context.advisory_locks import ADVISORY_FUNCTIONS
+from dsdb.sql.routines.frame import Frame
+from dsdb.sql.routines.security import own_settings
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
-from dsdb.sql.session.context.table_locks import present_catalog
+from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
+from dsdb.sql.session.locks.tables import present_catalog
 from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.table.table_rows import rows_of

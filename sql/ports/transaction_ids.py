@@ -11,7 +11,7 @@ Invariants:
 - Once a node has listed its open ids for a snapshot, it gives out none below that snapshot's xmax.
 - An id counts as open up to a timestamp at or above its commit.  So a snapshot never claims rows that it does not see.
 
-Not here: asking all nodes (`dsdb.sql.session.context.id_snapshots`).
+Not here: asking all nodes (`dsdb.sql.session.commands.transaction_ids`).
 """
 
 import threading

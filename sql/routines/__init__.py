@@ -1,1 +1,1 @@
-"""The bodies of functions and procedures in SQL, PL/pgSQL and Python.  Start with `invoke`."""
+"""Functions and procedures in SQL, PL/pgSQL and Python.  Start with `invoke`, then `frame`, which is all that a body can do."""

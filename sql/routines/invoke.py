@@ -12,9 +12,9 @@ import trio
 
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import StatementTooComplexError
-from dsdb.sql.execute.calls.frame import Frame, TriggerEvent
-from dsdb.sql.execute.calls.own_settings import own_settings
+from dsdb.sql.routines.frame import Frame, TriggerEvent
 from dsdb.sql.routines.languages import Body, language_named
+from dsdb.sql.routines.security import own_settings
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS

@@ -5,7 +5,7 @@ from typing import Any, NamedTuple, Protocol
 
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.execute.calls.frame import Frame
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql import body as plpgsql
 from dsdb.sql.routines.python import language as python
 from dsdb.sql.routines.sql_bodies import SqlBody, check_sql

@@ -17,11 +17,11 @@ from dsdb.sql.bind.stored.reading import body_statements
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
-from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.session.transactions import TransactionStatement
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row

@@ -13,18 +13,18 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.functions.arrays.search import forget_hashed_arrays
+from dsdb.sql.history.as_of import check_rows_stayed, is_of_past
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, TransactionRetryError
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import are_heavy, mark_statement, run_in_thread
-from dsdb.sql.session.context.as_of import check_rows_stayed, is_of_past
+from dsdb.sql.session.commands.settings import MissingRoleError
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, check_unfenced, finish_error, translate_errors
-from dsdb.sql.session.context.setting_changes import MissingRoleError
-from dsdb.sql.session.context.table_locks import take_implicit
+from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
-from dsdb.sql.statements.audited import note_failure, note_statement
+from dsdb.sql.statements.audit import note_failure, note_statement
 from dsdb.sql.statements.executemany import NextRuns, may_run_together
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner

@@ -12,16 +12,15 @@ from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
 from dsdb.sql.large_objects.functions import call_function
-from dsdb.sql.session.context.administration import cancel_session, reset_counts, reset_statements
-from dsdb.sql.session.context.advisory_locks import ADVISORY_FUNCTIONS
+from dsdb.sql.replication.slots import SLOT_FUNCTIONS
+from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
+from dsdb.sql.session.commands.exported_snapshots import export_snapshot
+from dsdb.sql.session.commands.notifications import notify
+from dsdb.sql.session.commands.sequences import next_value, set_value, stored_value
+from dsdb.sql.session.commands.settings import change_setting
+from dsdb.sql.session.commands.transaction_ids import current_snapshot, row_version
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.exported_snapshots import export_snapshot
-from dsdb.sql.session.context.id_snapshots import current_snapshot
-from dsdb.sql.session.context.notifications import notify
-from dsdb.sql.session.context.replication_slots import SLOT_FUNCTIONS
-from dsdb.sql.session.context.row_versions import row_version
-from dsdb.sql.session.context.sequence_calls import next_value, set_value, stored_value
-from dsdb.sql.session.context.setting_changes import change_setting
+from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.storage.datum import Datum
 
 _END_POLL_S = 0.05

@@ -36,6 +36,7 @@ from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.nested import assignment_to
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.cursors.lazy_rows import FetchedRows
 from dsdb.sql.errors import (
     CannotConnectNowError,
     DiskFullError,
@@ -44,8 +45,8 @@ from dsdb.sql.errors import (
     SqlError,
     UnknownOutcomeError,
 )
-from dsdb.sql.execute.plans.fetched_rows import FetchedRows
 from dsdb.sql.functions.call_record import CallRecord
+from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement, DoStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement
@@ -61,26 +62,25 @@ from dsdb.sql.ports.transactions import (
 )
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX
 from dsdb.sql.rows.result_columns import rows_of_batch
-from dsdb.sql.session.context.as_of import past_timestamp
 from dsdb.sql.session.context.counts import count_error, count_transaction, report_committed
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan, StatementServices
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.conflicts import shortened
-from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.open_transaction import TransactionJob
 from dsdb.sql.session.state.result import Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import run_attempt
-from dsdb.sql.statements.declared_types import find_types
+from dsdb.sql.statements.describe import find_types
 from dsdb.sql.statements.discard import drop_temporary
-from dsdb.sql.statements.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.executemany import may_run_together
 from dsdb.sql.statements.nested.computed import computer
 from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
-from dsdb.sql.statements.transactions.at_once import run_at_once
+from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
+from dsdb.sql.statements.transactions.one_commit_changes import run_at_once
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
 from dsdb.sql.text.scanner import masked

@@ -1,16 +1,26 @@
-"""An entry of the cache of plans.
+"""An entry of the plan cache, and how it converts the parameters of a run.
 
 Invariants:
 - A cached plan keeps alive the descriptors of its own tables only.
 """
 
 from collections.abc import Callable, Sequence, Set
+from contextlib import closing
 from typing import Any, cast
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats, text_parser
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
+from dsdb.sql.errors import (
+    IndeterminateTypeError,
+)
+from dsdb.sql.locks.lock_rows import Lock
+from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.session.context.execution import Plan
-from dsdb.sql.session.locks.lock_rows import Lock
 from dsdb.sql.session.state.result import Parameter, value_of_parameter
+from dsdb.sql.types.long_arrays import parse_long_array
+from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.times.clock import ClockWordError, read_by_clock
 from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.datum import Datum
@@ -47,3 +57,29 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
                 return read_by_clock(cast(int, last[-2]), self.zone, self.values, parameters, last)
             return (*given, *self.literals, *last)
         return (*map(value_of_parameter, parameters), *self.literals, *last)
+
+
+def parameter_converters(declared: Sequence[SqlType], binder: StatementBinder) -> tuple[Callable[[Any], Datum] | None, ...]:
+    """Return a converter for each parameter: text of a type that the context decided is parsed as that type."""
+    converters: list[Callable[[Any], Datum] | None] = []
+    for given, decided in zip(declared, binder.parameter_types.types(len(declared))):
+        if given.name is not TypeName.UNKNOWN:
+            converters.append(None)
+        else:
+            converters.append(_text_parser(TEXT if decided.name is TypeName.UNKNOWN else decided, formats_of(binder.session.settings)))
+    return tuple(converters)
+
+
+def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
+    with in_formats(formats):
+        parse, is_array = text_parser(type_), type_.is_array
+
+    def read(value: Any) -> Datum:
+        if not isinstance(value, str):
+            raise IndeterminateTypeError(f"a parameter without a type must be text, not {type(value).__name__}")
+        if not is_array:
+            return parse(value)
+        with closing(hold_items(value.count(","))):
+            return parse_long_array(value, type_) or parse(value)
+
+    return read

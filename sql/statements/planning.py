@@ -7,11 +7,10 @@ Invariants:
 Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`dsdb.sql.bind.statements`).
 """
 
-from collections.abc import Callable, Sequence
-from contextlib import closing
+from collections.abc import Sequence
 from copy import copy
 from functools import partial
-from typing import Any, assert_never
+from typing import assert_never
 from weakref import WeakSet
 
 import msgspec
@@ -28,7 +27,7 @@ from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats, text_parser
+from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
 from dsdb.sql.bind.statements.procedure_call import ProcedureCall
 from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
@@ -38,6 +37,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.rights import acting_role
+from dsdb.sql.cursors.statements import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.ddl.planning import DdlCommand, plan_ddl, with_partition_changes
 from dsdb.sql.ddl.roles.statements import plan_role
 from dsdb.sql.errors import (
@@ -46,14 +46,12 @@ from dsdb.sql.errors import (
     UndefinedParameterError,
 )
 from dsdb.sql.execute.plans.copy_from import CopyPlan, UpsertPlan
-from dsdb.sql.execute.plans.cursor_statements import ClosePlan, DeclarePlan, FetchPlan
-from dsdb.sql.execute.plans.explain import ExplainPlan
 from dsdb.sql.execute.plans.import_parts import ImportPlan
 from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.execute.plans.replicated_changes import StepPlan
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.large_objects.statements import DropRolePlan, LargeObjectPlan, OwnedPlan
+from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.parse.admin.checkpoint import CheckpointStatement
 from dsdb.sql.parse.admin.cluster import ClusterStatement
@@ -73,29 +71,26 @@ from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
 from dsdb.sql.parse.transfer.changefeeds import FeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
-from dsdb.sql.resources.memory_budget import hold_items
+from dsdb.sql.replication.apply import StepPlan
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.session.commands.notifications import ChannelPlan
+from dsdb.sql.session.commands.settings import SetPlan
 from dsdb.sql.session.context.execution import Plan
-from dsdb.sql.session.context.notifications import ChannelPlan
-from dsdb.sql.session.context.session_roles import follow_roles
-from dsdb.sql.session.context.setting_changes import SetPlan
-from dsdb.sql.session.context.table_locks import LockPlan
-from dsdb.sql.session.locks.lock_rows import table_lock
+from dsdb.sql.session.locks.tables import LockPlan
 from dsdb.sql.session.state.result import Parameter, type_of_parameter
+from dsdb.sql.session.state.roles import follow_roles
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.describe import describe_statement
 from dsdb.sql.statements.discard import DiscardPlan
-from dsdb.sql.statements.plan_cache import CachedPlan
-from dsdb.sql.statements.prepare import DeallocatePlan, PreparePlan
+from dsdb.sql.statements.explain import ExplainPlan
+from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converters
+from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
 from dsdb.sql.statements.scripts import parse_script
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.text.plurals import counted
-from dsdb.sql.types.long_arrays import parse_long_array
-from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
-from dsdb.sql.types.styles.formats import Formats
-from dsdb.storage.datum import Datum
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 PLANS_MAX = 2_048
 PLANS_BYTES_MAX = 64 << 20
@@ -104,7 +99,6 @@ SCALE_BYTES, SCALE_MAX = 512 << 20, 16
 COLUMN_BYTES = 1_000
 """Estimated memory of a plan for each column of its tables."""
 
-_UNKNOWN = TypeName.UNKNOWN
 
 _Description = tuple[PreparedStatement, RecordingCatalog]
 """A description, and the look-ups that it rests on."""
@@ -263,32 +257,6 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
     )
-
-
-def parameter_converters(declared: Sequence[SqlType], binder: StatementBinder) -> tuple[Callable[[Any], Datum] | None, ...]:
-    """Return a converter for each parameter: text of a type that the context decided is parsed as that type."""
-    converters: list[Callable[[Any], Datum] | None] = []
-    for given, decided in zip(declared, binder.parameter_types.types(len(declared))):
-        if given.name is not _UNKNOWN:
-            converters.append(None)
-        else:
-            converters.append(_text_parser(TEXT if decided.name is _UNKNOWN else decided, formats_of(binder.session.settings)))
-    return tuple(converters)
-
-
-def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
-    with in_formats(formats):
-        parse, is_array = text_parser(type_), type_.is_array
-
-    def read(value: Any) -> Datum:
-        if not isinstance(value, str):
-            raise IndeterminateTypeError(f"a parameter without a type must be text, not {type(value).__name__}")
-        if not is_array:
-            return parse(value)
-        with closing(hold_items(value.count(","))):
-            return parse_long_array(value, type_) or parse(value)
-
-    return read
 
 
 def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: SessionState) -> Plan:

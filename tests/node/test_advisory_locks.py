@@ -7,8 +7,8 @@ import trio
 
 from dsdb.env import Address
 from dsdb.sql.errors import SqlError
-from dsdb.sql.session.locks.keeper import HOLD_S
-from dsdb.sql.session.locks.lock_rows import read_leases
+from dsdb.sql.locks.keeper import HOLD_S
+from dsdb.sql.locks.lock_rows import read_leases
 from tests.node.hosts import Host, Hosts, simulate
 from tests.sim.advisory_sessions import LockSession, open_session
 

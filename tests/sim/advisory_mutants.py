@@ -8,9 +8,9 @@ import pytest
 from dsdb.jobs import abandoned_locks
 from dsdb.sql.catalog import compatibility
 from dsdb.sql.ddl.core import locks as changes
-from dsdb.sql.session.locks.keeper import LockKeeper
-from dsdb.sql.session.locks.session_locks import SessionLocks
-from dsdb.sql.session.locks.watches import Watches
+from dsdb.sql.locks.keeper import LockKeeper
+from dsdb.sql.locks.session_locks import SessionLocks
+from dsdb.sql.locks.watches import Watches
 from dsdb.sql.statements.transactions import session_transaction
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from tests.sim import advisory_sim, migration_sim, node_mutants

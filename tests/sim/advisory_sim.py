@@ -16,7 +16,7 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError
-from dsdb.sql.session.locks.lock_rows import read_leases, read_queues
+from dsdb.sql.locks.lock_rows import read_leases, read_queues
 from tests.checkers.history import Violation
 from tests.sim import feature_search, node_sim
 from tests.sim.advisory_sessions import LockSession, open_session

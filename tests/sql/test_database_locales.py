@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 import trio
 
+from dsdb.sql.session.settings.kinds import DEFAULT_SETTINGS
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.session.state.setting_kinds import DEFAULT_SETTINGS
 from tests.sql.conformance import LocalDatabase
 from tests.sql.test_statement_scripts import comparable, replayed, shown
 

@@ -21,7 +21,7 @@ from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statements import executor
-from dsdb.sql.statements.transactions.closed_tables import closed_tables
+from dsdb.sql.statements.transactions.table_fences import closed_tables
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import LocalDatabase, telling
 from tests.sql.test_ddl_transactions import Client, node_beside
@@ -361,5 +361,5 @@ def test_a_table_stays_closed_longer_than_the_time_limit_of_its_fence(monkeypatc
             await use()
         assert (await load_catalog(store.begin())).fences == {}
 
-    monkeypatch.setattr("dsdb.sql.statements.transactions.closed_tables.EXTEND_S", 0.001)
+    monkeypatch.setattr("dsdb.sql.statements.transactions.table_fences.EXTEND_S", 0.001)
     run(scenario)

@@ -89,7 +89,7 @@ def test_fields_and_names_are_limited(text: str, monkeypatch: pytest.MonkeyPatch
 
 
 def test_notices_beyond_their_size_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdb.sql.execute.calls.frame.NOTICE_CHARS_MAX", 2_500)
+    monkeypatch.setattr("dsdb.sql.routines.frame.NOTICE_CHARS_MAX", 2_500)
 
     async def scenario(run: Run, _: Run) -> None:
         notices = await run("DO $$ BEGIN FOR i IN 1..9 LOOP RAISE NOTICE '%', repeat('x', 1000); END LOOP; END $$")

@@ -15,8 +15,8 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
+from dsdb.sql.session.settings.kinds import DEFAULT_SETTINGS
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.session.state.setting_kinds import DEFAULT_SETTINGS
 from dsdb.sql.types.text_format import format_text
 from tests.sql.conformance import LocalDatabase
 

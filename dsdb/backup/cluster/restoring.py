@@ -31,7 +31,7 @@ from dsdb.sql.catalog.roles import ROOT_ID, RoleDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SerializationError
 from dsdb.sql.parse.schema.databases import DatabaseFlags
 from dsdb.sql.parse.transfer.backups import RestoreStatement
-from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.commands.administration import check_superuser
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp

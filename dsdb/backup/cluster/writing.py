@@ -32,7 +32,7 @@ from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY, decode_settings
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.parse.transfer.backups import BackupStatement
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.session.commands.administration import check_superuser
 from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp

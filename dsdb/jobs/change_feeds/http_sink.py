@@ -21,7 +21,7 @@ from dsdb.jobs.change_feeds.json_rows import JsonRows, json_rows, too_large
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round, SinkError
 from dsdb.sql.admin.destinations import http_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
-from dsdb.sql.session.context.table_changes import ChangedRows
+from dsdb.sql.history.table_changes import ChangedRows
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 
 REQUEST_BYTES = 1_000_000

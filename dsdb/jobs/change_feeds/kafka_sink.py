@@ -20,7 +20,7 @@ from dsdb.jobs.change_feeds.kafka_client import InvalidMessageError, KafkaClient
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round
 from dsdb.sql.admin.destinations import kafka_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
-from dsdb.sql.session.context.table_changes import ChangedRows, ChangeKind
+from dsdb.sql.history.table_changes import ChangedRows, ChangeKind
 
 QUIET_S = 10.0
 """Time between two resolved timestamps while nothing changes."""

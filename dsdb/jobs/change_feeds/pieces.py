@@ -7,7 +7,7 @@ Invariants:
 
 from collections.abc import Iterator
 
-from dsdb.sql.session.context.table_changes import ChangedRows
+from dsdb.sql.history.table_changes import ChangedRows
 
 
 class Cutter:

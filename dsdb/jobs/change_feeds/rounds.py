@@ -22,9 +22,9 @@ from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import UndefinedTableError
+from dsdb.sql.history.table_changes import ChangedRows, ChangeKind, TableChanges
+from dsdb.sql.history.table_versions import table_versions
 from dsdb.sql.session.context.services import Services
-from dsdb.sql.session.context.table_changes import ChangedRows, ChangeKind, TableChanges
-from dsdb.sql.session.context.table_history import table_versions
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, before
 

@@ -29,8 +29,8 @@ from dsdb.protocol.messages import Column
 from dsdb.sql.admin import feed_commands
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.history.table_changes import ChangedRows
 from dsdb.sql.rows.row_structs import as_texts
-from dsdb.sql.session.context.table_changes import ChangedRows
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.vector_arrays import as_lists
 from dsdb.storage.encoding.array_lists import headers_in

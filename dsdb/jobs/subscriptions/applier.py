@@ -21,8 +21,8 @@ from dsdb.jobs.subscriptions.target import Target
 from dsdb.postgres_client import pgoutput
 from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable
 from dsdb.sql.errors import ProtocolViolationError, SerializationError, SqlError
-from dsdb.sql.execute.plans.replicated_changes import RowChange
 from dsdb.sql.ports.publishers import SourceError
+from dsdb.sql.replication.apply import RowChange
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from dsdb.postgres_client.pgoutput import Change, Relation
 from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable
 from dsdb.sql.errors import ObjectNotInStateError, ProtocolViolationError
-from dsdb.sql.execute.plans.replicated_changes import SentTable
+from dsdb.sql.replication.apply import SentTable
 
 
 class UnknownTableError(ObjectNotInStateError):

@@ -21,10 +21,10 @@ from dsdb.sql.catalog.jobs.subscriptions import Origin, SubscribedTable, Subscri
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.ddl.tables.table_change import has_rows
 from dsdb.sql.errors import ObjectNotInStateError, SqlError
-from dsdb.sql.execute.plans.replicated_changes import ChangeWriter, RowChange
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 from dsdb.sql.ports.cluster import process_id
+from dsdb.sql.replication.apply import ChangeWriter, RowChange
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, InputStream, inputs_of

@@ -72,6 +72,7 @@ from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.postgres.reported_settings import reported_settings
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import type_oid
+from dsdb.sql.cursors.lazy_rows import lacking_rows
 from dsdb.sql.errors import (
     CharacterError,
     ObjectNotInStateError,
@@ -81,7 +82,6 @@ from dsdb.sql.errors import (
     SqlError,
     SqlSyntaxError,
 )
-from dsdb.sql.execute.plans.fetched_rows import lacking_rows
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement, Way
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
@@ -89,9 +89,9 @@ from dsdb.sql.parse.transfer.copy_command import CopyCommand, split_copies
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
-from dsdb.sql.session.state.open_cursors import DuplicateCursorError, UndefinedCursorError
+from dsdb.sql.session.state.cursors import DuplicateCursorError, UndefinedCursorError
 from dsdb.sql.session.state.result import Parameter, Result
-from dsdb.sql.statements.execute import PreparedCall, check_columns
+from dsdb.sql.statements.prepared import PreparedCall, check_columns
 from dsdb.sql.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN

@@ -2,7 +2,7 @@
 
 Text without a declared type gets its type from the context, as a quoted literal does.
 
-Not here: the forms of values (`dsdb.protocol.postgres.values`), and users' types (`dsdb.sql.statements.declared_types`).
+Not here: the forms of values (`dsdb.protocol.postgres.values`), and users' types (`dsdb.sql.statements.describe`).
 """
 
 from functools import partial
@@ -15,9 +15,9 @@ from dsdb.session.session import Session
 from dsdb.sql.errors import ProtocolViolationError
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import BYTES_MAX, are_heavy, run_in_thread
+from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.result import Parameter
-from dsdb.sql.session.state.setting_values import Settings
-from dsdb.sql.statements.declared_types import needs_conversion, sent_type
+from dsdb.sql.statements.describe import needs_conversion, sent_type
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.times.clock import read_by_clock
 

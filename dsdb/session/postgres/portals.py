@@ -18,9 +18,9 @@ from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
-from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.settings.values import Settings
+from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
-from dsdb.sql.session.state.setting_values import Settings
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted

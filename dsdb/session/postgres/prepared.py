@@ -17,7 +17,7 @@ from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, 
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.prepare import PREPARED_MAX
+from dsdb.sql.statements.prepared import PREPARED_MAX
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 _PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete, exp.Merge)

@@ -27,9 +27,9 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.errors import ActiveTransactionError, CannotConnectNowError, InvalidParameterError, NoActiveTransactionError
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.replication.slots import Slots, lost_slot
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.exported_snapshots import check_may_import, read_snapshot, snapshot_name
-from dsdb.sql.session.context.replication_slots import Slots, lost_slot
+from dsdb.sql.session.commands.exported_snapshots import check_may_import, read_snapshot, snapshot_name
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.statements.transactions.session_transaction import failed_transaction

@@ -1,7 +1,7 @@
 """The settings whose values clients are told: all when they connect, and later those that change."""
 
 from dsdb.protocol.postgres.messages import parameter_status
-from dsdb.sql.session.state.setting_values import Settings
+from dsdb.sql.session.settings.values import Settings
 
 _REPORTED = (
     *("server_version", "server_encoding", "client_encoding", "application_name", "DateStyle", "IntervalStyle", "TimeZone"),

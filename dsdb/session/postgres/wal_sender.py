@@ -25,7 +25,7 @@ from dsdb.sql.catalog.jobs.replication_slots import Slot
 from dsdb.sql.errors import ObjectInUseError, QueryCanceledError, SqlConnectionError, SqlError
 from dsdb.sql.ports.cluster import SenderInfo
 from dsdb.sql.ports.transactions import PortError
-from dsdb.sql.session.context.replication_slots import Slots, lost_slot
+from dsdb.sql.replication.slots import Slots, lost_slot
 from dsdb.sql.session.context.services import Services
 from dsdb.storage.timestamp import Timestamp
 

@@ -6,7 +6,7 @@
 The columns are those of the table, then `_change` (insert, update or delete) and `_timestamp`, its commit timestamp as a number, which
 AS OF SYSTEM TIME takes.  A deleted row shows its last values.
 
-Not here: reading the changes (`dsdb.sql.session.context.table_changes`).
+Not here: reading the changes (`dsdb.sql.history.table_changes`).
 """
 
 from collections.abc import Sequence

@@ -2,7 +2,7 @@
 
     WHERE CURRENT OF c      ─▶      WHERE id = $computed          $computed: CURSOR_KEY('c', the table's id and name, 0)
 
-Not here: the keys of a cursor's rows (`dsdb.sql.execute.plans.locked_rows`).
+Not here: the keys of a cursor's rows (`dsdb.sql.cursors.lazy_rows`).
 """
 
 from sqlglot import exp

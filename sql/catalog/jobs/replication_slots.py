@@ -9,7 +9,7 @@ Invariants:
 - The position of a slot never goes back.
 - A slot keeps the old versions from its position on (`dsdb.jobs.version_holds`), until it is lost.
 
-Not here: which session uses a slot (`dsdb.sql.session.context.replication_slots`).
+Not here: which session uses a slot (`dsdb.sql.replication.slots`).
 """
 
 from typing import NamedTuple

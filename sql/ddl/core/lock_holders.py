@@ -11,10 +11,10 @@ from collections.abc import Callable, Sequence
 
 import trio
 
+from dsdb.sql.locks.keeper import Blocking
+from dsdb.sql.locks.lock_rows import Lock, SessionLock, TargetKind
 from dsdb.sql.session.context.execution import Execution, StatementServices
-from dsdb.sql.session.context.lock_waits import LockTimer, deadlock
-from dsdb.sql.session.locks.keeper import Blocking
-from dsdb.sql.session.locks.lock_rows import Lock, SessionLock, TargetKind
+from dsdb.sql.session.locks.waits import LockTimer, deadlock
 
 POLL_S, POLL_MAX_S = 0.005, 0.1
 """First and longest pause between two rounds of questions."""

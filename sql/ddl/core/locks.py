@@ -36,11 +36,11 @@ from dsdb.sql.ddl.core.checks import checked
 from dsdb.sql.ddl.core.lock_holders import wait_for_holders
 from dsdb.sql.ddl.core.partition_rules import changes_partitions
 from dsdb.sql.errors import SerializationError
+from dsdb.sql.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, sequence_lock, table_lock
 from dsdb.sql.ports.transactions import Isolation, StatementRetryError
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
-from dsdb.sql.session.context.lock_waits import LockTimer, wait_for_claim
-from dsdb.sql.session.context.table_locks import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
-from dsdb.sql.session.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, sequence_lock, table_lock
+from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
+from dsdb.sql.session.locks.waits import LockTimer, wait_for_claim
 
 T = TypeVar("T")
 PATIENCE_S = 0.1

@@ -28,9 +28,9 @@ from dsdb.sql.ddl.core.checks import checked
 from dsdb.sql.ddl.core.lock_holders import wait_for_holders
 from dsdb.sql.ddl.core.locks import add_to_draft, commit_change
 from dsdb.sql.errors import LockNotAvailableError, SqlError
+from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.ports.transactions import DeadlineExceededError
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
-from dsdb.sql.session.locks.lock_rows import table_lock
 from dsdb.sql.session.state.result import Notice, Result
 
 T = TypeVar("T")

@@ -49,9 +49,9 @@ from dsdb.sql.parse.rights.roles import (
     RoleStatement,
 )
 from dsdb.sql.parse.session.settings import SetStatement
+from dsdb.sql.session.commands.settings import check_may_set
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.setting_changes import check_may_set
-from dsdb.sql.session.state.memory_limits import check_not_raised
+from dsdb.sql.session.settings.values import check_not_raised
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.session_state import SessionState, changeable_setting
 from dsdb.sql.types.times.time_format import parse_timestamp

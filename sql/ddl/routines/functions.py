@@ -43,8 +43,8 @@ from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineS
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.routines.languages import check_body
 from dsdb.sql.routines.python.trust import trust
+from dsdb.sql.session.commands.settings import check_may_set
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
-from dsdb.sql.session.context.setting_changes import check_may_set
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import SessionState, changeable_setting
 

@@ -47,7 +47,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.schema.alter_actions import AddColumn, AddIdentity, DropColumn, DropGenerated, SetDefault, SetIdentity, SetNotNull
 from dsdb.sql.parse.schema.constraints import Constraint
 from dsdb.sql.parse.schema.sequences import SequenceOptions
-from dsdb.sql.session.context.sequence_calls import settle_sequence
+from dsdb.sql.session.commands.sequences import settle_sequence
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import generated_name
 from dsdb.storage.encoding.row_codec import encode_datum

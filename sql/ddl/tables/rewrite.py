@@ -35,9 +35,9 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.exclusions import check_exclusions
+from dsdb.sql.history.table_changes import stored_pages
 from dsdb.sql.session.context.counts import note_job_rows
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.table_changes import stored_pages
 from dsdb.storage.keys import index_prefix
 
 _replace = msgspec.structs.replace

@@ -9,11 +9,11 @@ from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
+from dsdb.sql.history.as_of import past_timestamp
+from dsdb.sql.history.table_changes import TableChanges
+from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
 from dsdb.sql.plan.engine.select import ChangesInput
-from dsdb.sql.session.context.as_of import past_timestamp
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.table_changes import TableChanges
-from dsdb.sql.session.context.table_history import lacking_columns, lacking_error, table_versions, was_filled
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.timestamp import Timestamp
 

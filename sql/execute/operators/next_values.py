@@ -10,7 +10,7 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, NextValues, Operator, Project
-from dsdb.sql.session.context.sequence_calls import next_values
+from dsdb.sql.session.commands.sequences import next_values
 from dsdb.sql.table.table_rows import Row
 
 

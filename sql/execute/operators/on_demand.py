@@ -29,8 +29,8 @@ from dsdb.sql.execute.operators.steps import Step, compile_counts, filtering, pr
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Filter, Limit, NextValues, Operator, Project, SkipLocked, Snapshot, subplans_in
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.session.commands.sequences import next_values
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.sequence_calls import next_values
 from dsdb.sql.table.table_rows import Row
 
 _Upper = Project | Filter | NextValues | Limit

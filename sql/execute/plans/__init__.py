@@ -1,1 +1,1 @@
-"""Compiles and runs the plans of queries, writes, COPY and cursors.  Start with `query_plan`."""
+"""Compiles and runs the plans of queries, writes and COPY.  Start with `query_plan`."""

@@ -27,9 +27,9 @@ from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
 from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
-from dsdb.sql.execute.plans.loaded_tables import awaited_tables
 from dsdb.sql.functions.sessions.counter_functions import FETCHING_FUNCTIONS
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
+from dsdb.sql.plan.access.spans import key_access
 from dsdb.sql.plan.assumptions import LENGTHENING, Assumptions
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
@@ -41,6 +41,7 @@ from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
+from dsdb.sql.statistics.source import GrowthWatch
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row
 
@@ -50,6 +51,12 @@ TREES_MAX = 12
 """Trees of a query for different values of its parameters.  The one that was used least recently gives way."""
 
 _TreeKey: TypeAlias = tuple[str, bool, bool, bool, bool]
+
+
+def awaited_tables(query: WholeQuery, growth: GrowthWatch) -> list[int]:
+    """Return the ids of the tables that were just loaded, whose statistics the planner awaits.  A lookup by whole keys needs none."""
+    loaded = [source for source in query.sources if source.is_stored and source.table.table_id in growth.awaited]
+    return [source.table.table_id for source in loaded if not key_access(source.table, source.filters, source.positions).is_point]
 
 
 def _tree_key(execution: Execution) -> _TreeKey:

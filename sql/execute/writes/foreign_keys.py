@@ -41,12 +41,12 @@ from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.ports.transactions import DeadlineExceededError, LeafStage, LockStrength, SpanScan, StatementRetryError, Transaction
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
-from dsdb.sql.session.locks.lock_rows import table_lock
 from dsdb.sql.session.state.trigger_queue import Constraint, StatementQueue
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added, reference_of_key

@@ -25,8 +25,8 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.execute.writes.step_forms import Phase, Steps
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.locks.lock_rows import table_lock
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import Row, picker
 

@@ -39,7 +39,7 @@ from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.sequence_calls import draw_values, take_values
+from dsdb.sql.session.commands.sequences import draw_values, take_values
 from dsdb.sql.table.column_changes import datum_rows, differing, table_batch
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import NewRows

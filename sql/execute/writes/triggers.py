@@ -1,4 +1,4 @@
-"""Fires the triggers of a write, or queues them for the end of its statement.
+"""Fires the triggers of a write, or queues them for the end of its statement.  Also has PostgreSQL's built-in trigger functions.
 
     BEFORE STATEMENT ▸ for each row: BEFORE ROW or INSTEAD OF ▸ the write ▸ the statement's end: AFTER ROW for each row ▸ AFTER STATEMENT
 
@@ -15,20 +15,24 @@ from typing import NoReturn
 import msgspec
 import trio
 
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.bind.scalars.routines.configured_calls import configuration_in
 from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers, call_of_trigger
-from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, TRUNCATE
+from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, SEARCH_UPDATE, SUPPRESS_REDUNDANT_UPDATES, TRUNCATE, TriggerDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.errors import DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, UndefinedColumnError
 from dsdb.sql.errors.routines import TriggerProtocolError
-from dsdb.sql.execute.calls.frame import TriggerEvent
 from dsdb.sql.execute.operators.engine_runs import table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, positions_of
 from dsdb.sql.execute.operators.run import begin_run
-from dsdb.sql.execute.writes.built_in_triggers import fire_built_in
+from dsdb.sql.functions.search.conversion import to_tsvector
 from dsdb.sql.plan.operators import Operator
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
+from dsdb.sql.routines.frame import TriggerEvent
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution
@@ -36,6 +40,10 @@ from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs, inp
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.trigger_queue import Event, Transition
 from dsdb.sql.table.table_rows import Row, picker
+from dsdb.sql.text.names import name_parts
+from dsdb.sql.types.search.configurations import REGCONFIG, built_in_configuration
+from dsdb.sql.types.search.documents import TSVECTOR
+from dsdb.sql.types.sql_type import TEXT, SqlType
 
 COMMANDS = (INSERT, UPDATE, DELETE, TRUNCATE)
 """The order of the BEFORE triggers of a statement with several commands.  Its AFTER triggers fire in reverse."""
@@ -215,3 +223,50 @@ def _by_command(triggers: Sequence[Trigger], timing: str, *, is_row: bool) -> di
 def no_query(operator: Operator) -> NoReturn:
     """Stand in for the compiler of operators, where scalars have no sub-query: in the condition of a trigger, or a default."""
     raise AssertionError(operator)
+
+
+async def fire_built_in(
+    trigger: TriggerDescriptor, table: TableDescriptor, command: str, old: Row | None, new: Row | None, execution: Execution
+) -> Row | None:
+    """Run the function of a trigger.  Return the row to write; None to skip it.  Raises SqlErrors."""
+    name, suppresses = trigger.built_in, trigger.built_in == SUPPRESS_REDUNDANT_UPDATES
+    if suppresses and command != UPDATE:
+        raise TriggerProtocolError(f"{name}: must be called on update")
+    if trigger.timing != BEFORE:
+        raise TriggerProtocolError(f"{name}: must be called before {command}")
+    if not trigger.is_row:
+        raise TriggerProtocolError(f"{name}: must be called for each row")
+    if new is None:
+        raise TriggerProtocolError(f"{name}: must be called on insert or update")
+    if suppresses:
+        # The spelling counts, as that of 1.0 and 1.00.
+        return None if repr(old) == repr(new) else new
+    return _with_document(trigger, [column for column in table.columns if not column.hidden], new, execution)
+
+
+def _with_document(trigger: TriggerDescriptor, columns: Sequence[ColumnDescriptor], row: Row, execution: Execution) -> Row:
+    """Set the TSVECTOR column of a row from its texts."""
+    if len(trigger.arguments) < 3:
+        raise TriggerProtocolError(f"{trigger.built_in}: arguments must be tsvector_field, ts_config, text_field1, ...")
+    target, language, *sources = trigger.arguments
+    at = _position(columns, target, TSVECTOR)
+    if trigger.built_in == SEARCH_UPDATE:
+        if len(parts := name_parts(language)) < 2:
+            raise InvalidParameterError(f'text search configuration name "{language}" must be schema-qualified')
+        language = built_in_configuration(parts) or configuration_in(names_of(execution.catalog, execution.session), language)
+    elif (value := row[_position(columns, language, REGCONFIG)]) is None:
+        raise NullNotAllowedError(f'configuration column "{language}" must not be null')
+    else:
+        language = str(value)
+    texts = [str(text) for name in sources if (text := row[_position(columns, name, TEXT)]) is not None]
+    return (*row[:at], to_tsvector(language, *texts), *row[at + 1 :])
+
+
+def _position(columns: Sequence[ColumnDescriptor], name: str, type_: SqlType) -> int:
+    at = next((at for at, column in enumerate(columns) if column.name == name), None)
+    if at is None:
+        role = {TSVECTOR: "tsvector ", REGCONFIG: "configuration "}.get(type_, "")
+        raise UndefinedColumnError(f'{role}column "{name}" does not exist')
+    if not (columns[at].type.is_text if type_.is_text else columns[at].type.plain == type_):
+        raise DatatypeMismatchError(f'column "{name}" is not of {"a character" if type_.is_text else type_} type')
+    return at

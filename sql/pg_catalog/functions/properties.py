@@ -26,7 +26,7 @@ from dsdb.sql.pg_catalog.functions.privileges import has_parameter_privilege
 from dsdb.sql.pg_catalog.postgres.access_lists import list_item
 from dsdb.sql.pg_catalog.reg_types import read_object
 from dsdb.sql.pg_catalog.virtual_tables import rows_with
-from dsdb.sql.session.context.sequence_calls import usable_sequence
+from dsdb.sql.session.commands.sequences import usable_sequence
 from dsdb.sql.text.names import NAME_BYTES_MAX, cut_name
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
 from dsdb.sql.types.type_entry import TypeSizes

@@ -37,10 +37,10 @@ from dsdb.sql.pg_catalog.postgres.search_rows import configuration_is_visible
 from dsdb.sql.pg_catalog.postgres.tables import fetched_rows
 from dsdb.sql.pg_catalog.postgres.trigger_rows import trigger_definition
 from dsdb.sql.pg_catalog.reg_types import OBJECT_KINDS, operator_is_visible, read_object, write_object
+from dsdb.sql.session.commands.notifications import queue_usage
+from dsdb.sql.session.commands.sequences import current_value, last_value
+from dsdb.sql.session.commands.transaction_ids import current_id, id_if_assigned
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.id_snapshots import current_id, id_if_assigned
-from dsdb.sql.session.context.notifications import queue_usage
-from dsdb.sql.session.context.sequence_calls import current_value, last_value
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.datum import Datum

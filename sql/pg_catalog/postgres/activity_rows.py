@@ -14,11 +14,11 @@ import msgspec
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
+from dsdb.sql.locks.lock_rows import OBJECTS, Lock, Target, TargetKind, read_queues
 from dsdb.sql.pg_catalog.catalog_view import USER_OID, CatalogView, Fields, Wanted
 from dsdb.sql.pg_catalog.redaction import HIDDEN, Viewer
 from dsdb.sql.ports.cluster import Encryption, SessionInfo, StatementInfo, process_id
 from dsdb.sql.ports.transactions import LockStrength
-from dsdb.sql.session.locks.lock_rows import OBJECTS, Lock, Target, TargetKind, read_queues
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import SYSTEM_END, decode_index_prefix

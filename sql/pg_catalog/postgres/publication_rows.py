@@ -15,7 +15,7 @@ from dsdb.sql.pg_catalog.catalog_view import USER_OID, CatalogView, Fields, Rows
 from dsdb.sql.pg_catalog.postgres.activity_rows import all_sessions
 from dsdb.sql.pg_catalog.redaction import Viewer
 from dsdb.sql.ports.cluster import SenderInfo
-from dsdb.sql.session.context.replication_slots import abandoned_claim, existing_slots, retention
+from dsdb.sql.replication.slots import abandoned_claim, existing_slots, retention
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
 

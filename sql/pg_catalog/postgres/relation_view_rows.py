@@ -12,7 +12,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ddl.sequences import type_of_sequence
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, Wanted, full_name, short_name
-from dsdb.sql.session.context.sequence_calls import sequence_position
+from dsdb.sql.session.commands.sequences import sequence_position
 
 
 def user_tables(shown: CatalogView) -> Iterator[TableDescriptor]:

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, type_oid
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows
+from dsdb.sql.session.settings.kinds import CONSTANTS, SETTINGS, SPELLINGS
+from dsdb.sql.session.settings.values import SUPERUSER_SETTINGS, Settings
 from dsdb.sql.session.state.session_state import IDENTITY_SETTINGS
-from dsdb.sql.session.state.setting_kinds import CONSTANTS, SETTINGS, SPELLINGS
-from dsdb.sql.session.state.setting_values import SUPERUSER_SETTINGS, Settings
 
 
 def setting_rows(shown: CatalogView) -> Rows:

@@ -26,12 +26,12 @@ from dsdb.sql.pg_catalog.system.statistics import statistics_rows
 from dsdb.sql.ports.cluster import NO_NOTE, RangeInfo, process_id
 from dsdb.sql.ports.placement_constraints import constraints_text
 from dsdb.sql.ports.transactions import LockStrength, PortError
-from dsdb.sql.session.context.administration import check_superuser
+from dsdb.sql.replication.slots import existing_slots
+from dsdb.sql.session.commands.administration import check_superuser
+from dsdb.sql.session.commands.sequences import sequence_position
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.replication_slots import existing_slots
-from dsdb.sql.session.context.sequence_calls import sequence_position
+from dsdb.sql.session.settings.kinds import SETTINGS
 from dsdb.sql.session.state.result import Notice
-from dsdb.sql.session.state.setting_kinds import SETTINGS
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.keys import EVERYTHING, KEY_MIN, Span, prefix_span, table_prefix
 from dsdb.storage.timestamp import to_milliseconds

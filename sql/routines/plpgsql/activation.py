@@ -11,8 +11,8 @@ from typing import Any
 
 from dsdb.sql.bind.scalars.session_formats import in_formats, text_printer
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.resources.memory_budget import Holding
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.session.state.attempt import RunningCall
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.types.sql_type import TEXT, SqlType

@@ -13,10 +13,10 @@ from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
 from dsdb.sql.errors.conditions import condition_error
-from dsdb.sql.execute.calls.frame import Frame, TriggerEvent
 from dsdb.sql.parse.plpgsql.statements import parse_program
+from dsdb.sql.routines.frame import Frame, TriggerEvent
 from dsdb.sql.routines.plpgsql.activation import RETURN, Activation, SetRows, Step
-from dsdb.sql.routines.plpgsql.declared_types import is_supported
+from dsdb.sql.routines.plpgsql.declarations import is_supported
 from dsdb.sql.routines.plpgsql.queries import in_time
 from dsdb.sql.routines.plpgsql.returns import has_implicit_result, outputs_of
 from dsdb.sql.routines.plpgsql.scopes import Level, Scope, Unit

@@ -5,9 +5,9 @@ from itertools import count
 
 import pyarrow as pa
 
+from dsdb.sql.cursors.lazy_rows import lacking_rows
+from dsdb.sql.cursors.statements import fetched
 from dsdb.sql.errors import DatatypeMismatchError, NullNotAllowedError, SqlSyntaxError
-from dsdb.sql.execute.plans.cursor_statements import fetched
-from dsdb.sql.execute.plans.fetched_rows import lacking_rows
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Step
@@ -15,8 +15,7 @@ from dsdb.sql.routines.plpgsql.queries import Expression, Query, Source, query_o
 from dsdb.sql.routines.plpgsql.scopes import CursorQuery, Scope, Variable
 from dsdb.sql.routines.plpgsql.variables import check_assignable, nulls_of, row_target, variable_target
 from dsdb.sql.rows.result_columns import rows_of_batch
-from dsdb.sql.session.state.cursor import Cursor
-from dsdb.sql.session.state.open_cursors import DuplicateCursorError
+from dsdb.sql.session.state.cursors import Cursor, DuplicateCursorError
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import INT, REFCURSOR
 

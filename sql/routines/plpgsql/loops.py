@@ -15,9 +15,9 @@ from typing import assert_never
 import trio
 
 from dsdb.sql.errors import ArraySubscriptError, DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, SqlSyntaxError
-from dsdb.sql.execute.calls.frame import no_query
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
+from dsdb.sql.routines.frame import no_query
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Jump, Step
 from dsdb.sql.routines.plpgsql.cursors import bound_opener, cursor_variable, fetch_row
 from dsdb.sql.routines.plpgsql.queries import Expression, query_of, row_type_of_result

@@ -19,7 +19,7 @@ from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_threa
 from dsdb.sql.routines.plpgsql.activation import Activation, Typed
 from dsdb.sql.routines.plpgsql.scopes import Scope
 from dsdb.sql.routines.plpgsql.variables import Reader, converted, reader_of
-from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, SqlType, row_of
 

@@ -10,8 +10,8 @@ from typing import assert_never
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.errors.conditions import codes_of, condition_error
-from dsdb.sql.execute.calls.frame import is_catchable
 from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.routines.frame import is_catchable
 from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns
 from dsdb.sql.routines.plpgsql.activation import Activation, Jump, Step
 from dsdb.sql.routines.plpgsql.assignments import compile_assignment

@@ -12,10 +12,10 @@ from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.execute.calls.frame import Frame, TriggerEvent
 from dsdb.sql.functions.python_sources import digest_of, source_of, vector_function
 from dsdb.sql.python.messages import Call, Check
 from dsdb.sql.resources.memory_budget import HeldRows
+from dsdb.sql.routines.frame import Frame, TriggerEvent
 from dsdb.sql.routines.python.conversation import call_in_worker, check_in_worker
 from dsdb.sql.routines.python.values import from_python, shape_of, to_python
 from dsdb.sql.session.context.execution import BlockNeededError, Execution

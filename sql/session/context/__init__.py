@@ -1,1 +1,1 @@
-"""One attempt at a statement: the node's services, its catalogue, locks and time.  Start with `services`."""
+"""The context of a running plan.  Start with `execution`."""

@@ -26,9 +26,9 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.row_layouts import is_same_definition
+from dsdb.sql.locks.lock_rows import TargetKind
 from dsdb.sql.ports.transactions import DeadlineExceededError
 from dsdb.sql.session.context.execution import Execution, StatementServices
-from dsdb.sql.session.locks.lock_rows import TargetKind
 from dsdb.sql.session.state.attempt import Attempt, HeldVersion
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 

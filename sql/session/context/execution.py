@@ -36,7 +36,7 @@ from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyPar
 from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.attempt import Attempt
-from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.trigger_queue import StatementQueue, TriggerEvent

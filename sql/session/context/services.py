@@ -14,6 +14,8 @@ import trio
 from dsdb.sql.catalog.temporary import LiveSchemas
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.locks.keeper import LockKeeper
+from dsdb.sql.locks.watches import Watches
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.audit import AuditSink
 from dsdb.sql.ports.cluster import ClusterSteering, ClusterView
@@ -26,15 +28,13 @@ from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.session.context.catalog_cache import CatalogCache
 from dsdb.sql.session.context.catalog_source import CatalogSource
-from dsdb.sql.session.locks.keeper import LockKeeper
-from dsdb.sql.session.locks.watches import Watches
 from dsdb.sql.session.state.conflicts import RecentCommits, ReplayCounters
+from dsdb.sql.session.state.holdable_batches import WaitingBatches
 from dsdb.sql.session.state.journal import JOURNALS_BYTES_MAX
 from dsdb.sql.session.state.listeners import Listeners
 from dsdb.sql.session.state.open_transaction import TransactionJob
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.session.state.waiting_batches import WaitingBatches
 from dsdb.sql.statistics.source import GrowthWatch, StatisticsSource
 from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
 

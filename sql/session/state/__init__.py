@@ -1,1 +1,1 @@
-"""The state of a session: settings, open transaction, cursors.  Start with `session_state`."""
+"""The state of a session, of its open transaction, and of an attempt at a statement.  Start with `session_state`."""

@@ -23,8 +23,8 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.resources.memory_budget import FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.result import Notice, Parameter, value_of_parameter
-from dsdb.sql.session.state.setting_values import Settings
 from dsdb.sql.table.table_rows import Row
 
 JOURNAL_BYTES_MAX = 8 << 20

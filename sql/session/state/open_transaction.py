@@ -31,9 +31,9 @@ from dsdb.sql.ports.counters import TableCounts
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import Isolation, Transaction
 from dsdb.sql.sequences.own_sequences import OwnSequences
+from dsdb.sql.session.settings.values import Settings, level_of_mode
 from dsdb.sql.session.state.journal import Journal
 from dsdb.sql.session.state.result import Notice
-from dsdb.sql.session.state.setting_values import Settings, level_of_mode
 from dsdb.sql.session.state.trigger_queue import DeferredQueue
 from dsdb.storage.timestamp import Timestamp
 

@@ -15,19 +15,18 @@ from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, parse_search_path
 from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import InsufficientPrivilegeError, UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.functions.sessions.catalog_functions import Caller
+from dsdb.sql.locks.session_locks import SessionLocks
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.rows.client_tables import GivenTable
-from dsdb.sql.session.locks.session_locks import SessionLocks
+from dsdb.sql.session.settings.constants import PATHS
+from dsdb.sql.session.settings.kinds import CONSTANTS, DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
+from dsdb.sql.session.settings.values import RoleIds, Settings, check_within
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
+from dsdb.sql.session.state.cursors import OpenCursors
 from dsdb.sql.session.state.listeners import Listener
-from dsdb.sql.session.state.memory_limits import check_within
-from dsdb.sql.session.state.open_cursors import OpenCursors
 from dsdb.sql.session.state.open_transaction import OpenTransaction
-from dsdb.sql.session.state.setting_constants import PATHS
-from dsdb.sql.session.state.setting_kinds import CONSTANTS, DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
-from dsdb.sql.session.state.setting_values import RoleIds, Settings
 from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.statistics.added_rows import AddedRows
 from dsdb.sql.types.styles.formats import read_date_style

@@ -24,7 +24,6 @@ from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineCall, Rou
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlError, StatementTooComplexError
-from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.execute.operators.expressions import compile_single_value
 from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Reader, Run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
@@ -32,6 +31,7 @@ from dsdb.sql.plan.operators import EngineQuery, EngineStep, Snapshot, walk_plan
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.resources.worker_thread import without_threads
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.languages import Body, language_named
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution

@@ -14,11 +14,11 @@ from collections.abc import Sequence
 import trio
 
 from dsdb.sql.errors import SerializationError, SqlError
-from dsdb.sql.execute.calls.pauses import leave_catalog
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transactions import DeadlineExceededError, PortError
+from dsdb.sql.routines.catalog_release import leave_catalog
 from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.context.port_failures import FencedTableError
 from dsdb.sql.session.state.attempt import Nesting

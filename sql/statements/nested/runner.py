@@ -21,14 +21,10 @@ from dsdb.sql.bind.context.effects import catalog_change, check_reads_only, may_
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.bind.statements.nested import KnownScalar, NestedStatement, nested_statements
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.cursors.lazy_rows import open_with_effects
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError
 from dsdb.sql.errors.routines import TableInUseError
-from dsdb.sql.execute.calls.frame import Frame, no_query
-from dsdb.sql.execute.calls.pauses import commits_with_catalog, follow_catalog, leave_catalog
-from dsdb.sql.execute.calls.restricted import check_unrestricted
-from dsdb.sql.execute.calls.subtransactions import InnerSavepoint
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
-from dsdb.sql.execute.plans.locked_rows import open_with_effects
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
@@ -40,20 +36,24 @@ from dsdb.sql.ports.transactions import Isolation, RowLockedError, StatementRetr
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import are_heavy, is_statement_heavy, mark_statement
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.routines.catalog_release import commits_with_catalog, follow_catalog, leave_catalog
+from dsdb.sql.routines.frame import Frame, no_query
+from dsdb.sql.routines.security import check_unrestricted
+from dsdb.sql.routines.subtransactions import InnerSavepoint
+from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.context.catalog_moves import check_found
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
-from dsdb.sql.session.context.notifications import ChannelPlan
 from dsdb.sql.session.context.port_failures import finish_error, to_sql_error
-from dsdb.sql.session.context.table_locks import TableChangedError, check_same_tables
+from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables
 from dsdb.sql.session.state.attempt import PAUSE_COST, Pace
-from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
 from dsdb.sql.statements.attempt import checked_reads, enter_tables, finish_statement
-from dsdb.sql.statements.audited import note_failure, note_statement
-from dsdb.sql.statements.execute import CALLS, resolve_execute
+from dsdb.sql.statements.audit import note_failure, note_statement
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
-from dsdb.sql.statements.transactions.statement_snapshots import RUNS_MAX
+from dsdb.sql.statements.prepared import CALLS, resolve_execute
+from dsdb.sql.statements.transactions.read_committed import RUNS_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.arrays import ShapedArray

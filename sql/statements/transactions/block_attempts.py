@@ -24,8 +24,8 @@ from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyExistsError, TransactionRetryError
-from dsdb.sql.session.context.advisory_locks import ADVISORY_FUNCTIONS
 from dsdb.sql.session.context.execution import Execution, Plan, StatementServices
+from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.open_transaction import OpenTransaction
@@ -33,7 +33,7 @@ from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import checked_reads, run_attempt
 from dsdb.sql.statements.planning import StatementPlanner
-from dsdb.sql.statements.transactions.statement_snapshots import run_at_own_snapshot
+from dsdb.sql.statements.transactions.read_committed import run_at_own_snapshot
 from dsdb.storage.timestamp import from_milliseconds
 
 _OF_MISSING_OBJECTS = frozenset({"42P01", "42703", "42704", "42883", "3F000"})

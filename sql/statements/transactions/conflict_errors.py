@@ -8,9 +8,9 @@ from dsdb.sql.pg_catalog.redaction import may_watch
 from dsdb.sql.ports.transactions import CommitDisturbedError, PortError, TransactionRetryError
 from dsdb.sql.session.context.port_failures import RETRY_HINT, FencedTableError, to_sql_error
 from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.open_transaction import OpenTransaction
-from dsdb.sql.session.state.setting_values import Settings
 from dsdb.storage.errors import CorruptionError, KeyFormatError
 from dsdb.storage.keys import decode_index_prefix
 

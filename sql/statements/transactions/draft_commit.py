@@ -17,7 +17,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.draft import CatalogDraft, check_used
 from dsdb.sql.ports.transactions import DeadlineExceededError, DeadlockError, Isolation, TransactionRetryError
 from dsdb.sql.session.context.services import Services
-from dsdb.sql.session.context.table_locks import take_implicit
+from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.keys import SYSTEM_PREFIX

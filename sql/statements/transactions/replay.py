@@ -8,16 +8,20 @@
 A replay repeats only the work on rows.  Settings, prepared statements, cursors and all else of the session stay as they are, and each
 statement runs with the settings that it had.
 
+Two results are equal if they have the same values in the same order, whichever executor made them and however they are cut into batches.
+
 Invariants (rules 39 and 40):
 - Only an attempt that certainly has not committed is replayed.
 - A replay may use a later catalogue, unless a table was replaced or converted in it (`can_repeat`).
 - Each call with an effect is made once (`call_record`).  A replay adds nothing to the audit log or to statistics.
 """
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import aclosing, contextmanager
 from copy import copy
+from itertools import islice
 
+import pyarrow as pa
 import trio
 from msgspec.structs import replace
 
@@ -26,8 +30,8 @@ from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.compatibility import can_repeat
 from dsdb.sql.catalog.draft import OutdatedTableError
+from dsdb.sql.cursors.statements import DECLARE_TAG, DeclarePlan
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.plans.cursor_statements import DECLARE_TAG, DeclarePlan
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.functions.call_record import RUNNING_CALLS, OtherCallsError
@@ -44,23 +48,25 @@ from dsdb.sql.ports.transactions import (
     TransactionLateError,
     TransactionRetryError,
 )
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows, rows_of_batch
+from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.context.execution import Plan
-from dsdb.sql.session.context.notifications import ChannelPlan
 from dsdb.sql.session.context.port_failures import FencedTableError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.conflicts import ReplayCounters
-from dsdb.sql.session.state.journal import Mark, Ran, StreamRecorder, failure_of
-from dsdb.sql.session.state.open_cursors import OpenCursors
+from dsdb.sql.session.state.cursors import OpenCursors
+from dsdb.sql.session.state.holdable_batches import WaitingBatches
+from dsdb.sql.session.state.journal import Mark, Outcome, Ran, StreamRecorder, failure_of
 from dsdb.sql.session.state.open_transaction import OpenTransaction
-from dsdb.sql.session.state.result import Notice, Parameter, Result
+from dsdb.sql.session.state.result import Notice, Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.trigger_queue import DeferredQueue
-from dsdb.sql.session.state.waiting_batches import WaitingBatches
-from dsdb.sql.statements.prepare import PreparePlan
+from dsdb.sql.statements.prepared import PreparePlan
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
-from dsdb.sql.statements.transactions.outcomes import is_same
+from dsdb.sql.table.table_rows import Row
 from dsdb.storage.errors import CorruptionError
 
 REPLAYS_MAX = 32
@@ -336,3 +342,47 @@ def _state_kept(session: SessionState, transaction: OpenTransaction) -> Iterator
         session.query_text = query_text
         session.sequence_values, session.last_sequence, session.cursors, session.inputs, session.next_runs = of_session
         transaction.constraint_modes, transaction.read_only, transaction.calls = of_transaction
+
+
+async def is_same(result: Result, outcome: Outcome) -> bool:
+    """Tell whether a result shows the client what it has got before.  Reads and closes its batches."""
+    if tuple(result.notices) != tuple(outcome.notices):
+        return False
+    if not result.has_rows:
+        return outcome.failure is None and not outcome.columns and result.row_count == outcome.row_count
+    if result.rows is not None and not outcome.batches and outcome.is_whole:
+        return outcome.failure is None and result.columns == outcome.columns and _are_equal(result.rows, outcome.rows)
+    async with aclosing(as_batches(result)) as batches:  # type: ignore[type-var]
+        if not outcome.is_whole and outcome.row_count not in (None, result.row_count):
+            return False
+        return result.columns == outcome.columns and await _has_same_rows(batches, outcome)
+
+
+async def _has_same_rows(batches: AsyncIterator[pa.RecordBatch], outcome: Outcome) -> bool:
+    # Both sides pass through Arrow, which may change the form of a value.
+    kept = [batch_of_rows(outcome.rows, outcome.columns)] if outcome.rows else outcome.batches
+    expected, left = _rows_of(kept, outcome.columns), sum([batch.num_rows for batch in kept])
+    try:
+        while (left or outcome.is_whole) and (batch := await anext(batches, None)) is not None:
+            if batch.num_rows > left and outcome.is_whole:
+                return False
+            count = min(batch.num_rows, left)
+            found, left = _rows_of([batch.slice(0, count)], outcome.columns), left - count
+            while part := list(islice(found, SLICE_ROWS_MAX)):
+                if not _are_equal(part, list(islice(expected, len(part)))):
+                    return False
+                await trio.lowlevel.checkpoint()
+    except SqlError as error:
+        return not left and failure_of(error) == outcome.failure
+    return not left and outcome.failure is None
+
+
+def _rows_of(batches: Sequence[pa.RecordBatch], columns: Sequence[ResultColumn]) -> Iterator[Row]:
+    for batch in batches:
+        for at in range(0, batch.num_rows, SLICE_ROWS_MAX):
+            yield from rows_of_batch(batch.slice(at, SLICE_ROWS_MAX), columns)
+
+
+def _are_equal(rows: Sequence[Row], others: Sequence[Row]) -> bool:
+    # Not by ==, for which 1.0 is 1.00, 0.0 is -0.0, and NaN differs from itself.
+    return len(rows) == len(others) and all(repr(tuple(row)) == repr(tuple(other)) for row, other in zip(rows, others))

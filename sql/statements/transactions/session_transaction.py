@@ -38,6 +38,7 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
 )
 from dsdb.sql.functions.call_record import CallRecord
+from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
@@ -52,10 +53,9 @@ from dsdb.sql.ports.transactions import (
     PortError,
     WriteBlockedError,
 )
-from dsdb.sql.session.context.as_of import past_timestamp
+from dsdb.sql.session.commands.exported_snapshots import import_snapshot
 from dsdb.sql.session.context.counts import report_committed
 from dsdb.sql.session.context.execution import StatementServices
-from dsdb.sql.session.context.exported_snapshots import import_snapshot
 from dsdb.sql.session.context.port_failures import (
     RETRY_HINT,
     DeadlockDetectedError,
@@ -63,21 +63,20 @@ from dsdb.sql.session.context.port_failures import (
     fenced_table,
     to_sql_error,
 )
-from dsdb.sql.session.context.table_locks import take_implicit
+from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.journal import Journal
 from dsdb.sql.session.state.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.session.state.result import Notice, Parameter, Result
-from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.session.state.session_state import SessionState, is_plain_setting
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
-from dsdb.sql.statements.transactions.closed_tables import closed_tables
 from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
-from dsdb.sql.statements.transactions.own_commit import OwnCommit
 from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS, Replayer
-from dsdb.sql.statements.transactions.special_statements import begins_dump, commits_itself, is_about_settings, refuse_change
+from dsdb.sql.statements.transactions.table_fences import closed_tables
+from dsdb.sql.statements.transactions.temporary_commit import OwnCommit
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
 
@@ -557,3 +556,32 @@ def _note_failure(session: SessionState, transaction: OpenTransaction | None, er
 def failed_transaction() -> FailedTransactionError:
     """Return the error for a statement in a transaction that has failed."""
     return FailedTransactionError("current transaction is aborted, commands ignored until end of transaction block", hint="Send ROLLBACK.")
+
+
+def is_about_settings(statement: ParsedStatement) -> bool:
+    """Tell whether a statement only sets or shows a setting, which leaves the isolation level open."""
+    tree = statement.tree
+    return isinstance(tree, SetStatement) or (isinstance(tree, ShowStatement) and is_plain_setting(tree.subject))
+
+
+def begins_dump(statement: ParsedStatement, transaction: OpenTransaction) -> bool:
+    """Tell whether a first query is that of a released `dsdb dump`, which names no level and relies on one snapshot."""
+    tree = statement.tree
+    return transaction.read_only and isinstance(tree, ShowStatement) and tree.subject in ("tables", "create database")
+
+
+def commits_itself(statement: ParsedStatement) -> bool:
+    """Tell whether a statement is a schema change that cannot be part of a transaction."""
+    change = catalog_change(statement)
+    return change is not None and must_be_alone(change)
+
+
+def refuse_change(change: str, transaction: OpenTransaction) -> None:
+    """Refuse a schema change that cannot be part of a transaction, unless committing before it loses nothing."""
+    if not transaction.is_implicit:
+        raise ActiveTransactionError(f"{change} cannot run inside a transaction block", hint="Send it before BEGIN or after COMMIT.")
+    if transaction.has_written or transaction.savepoints or transaction.draft is not None:
+        raise ActiveTransactionError(
+            f"{change} cannot run inside a transaction, and the open one has changed something",
+            hint="Call commit() or rollback() before it, or connect with autocommit.",
+        )

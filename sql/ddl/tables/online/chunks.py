@@ -33,9 +33,9 @@ from dsdb.sql.ports.transactions import (
     TransactionRetryError,
 )
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.session.commands.sequences import draw_values
 from dsdb.sql.session.context.counts import note_job_rows
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.sequence_calls import draw_values
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.table_rows import Row, TableRows

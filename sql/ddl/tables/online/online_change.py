@@ -51,8 +51,8 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.port_failures import to_sql_error
 from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.settings.values import RoleIds
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.session.state.setting_values import RoleIds
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 

@@ -26,8 +26,8 @@ from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.session.state.setting_values import Settings
 
 
 def statement_of(execution: Execution) -> JobStatement:

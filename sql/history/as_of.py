@@ -1,0 +1,131 @@
+"""AS OF SYSTEM TIME: converts its text to a timestamp, and refuses tables whose rows of that time are elsewhere.
+
+    '-10s', '-1 hour'              an interval before now
+    '2026-01-31 12:00:00+00'       a time of day; UTC if it has no zone
+    453012345678901248             a timestamp of the oracle, as a number
+    follower_read_timestamp()      some seconds ago, when any replica should be able to serve the read
+
+The timestamp must have been issued, so that no later commit can come before it.  Times in the future are refused.  Statements use the
+present catalogue, with its present names and columns.
+
+If the text names a fixed time that this node knows to be in the past, the oracle is not needed, and may be unavailable.
+"""
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+
+from dsdb.sql.catalog.catalog_rows import read_table
+from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SqlError
+from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.types.sql_type import INTERVAL, TIMESTAMPTZ
+from dsdb.sql.types.text_format import parse_text
+from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, TimeLine, Timestamp, from_milliseconds
+
+FOLLOWER_READ = "follower_read_timestamp()"
+FOLLOWER_READ_AGO = "-5s"
+"""Used if no closed timestamp is known: somewhat longer than replicas need to close timestamps."""
+_NUMBER = re.compile(r"\s*(\d+)(\.\d*)?\s*")
+_MICROSECONDS_A_DAY = 86_400_000_000
+_DAYS_A_MONTH = 30
+
+
+async def past_timestamp(text: str, services: Services) -> Timestamp:
+    """Return the timestamp that a text means.  Raises InvalidParameterError, and the oracle's errors."""
+    if text.strip().lower() == FOLLOWER_READ:
+        known = services.follower_read_ts()
+        if known > MIN_TIMESTAMP:
+            return known
+        text = FOLLOWER_READ_AGO
+    number = _NUMBER.fullmatch(text)
+    is_from_now = text.lstrip().startswith(("-", "+"))
+    if not is_from_now:
+        ts = int(number[1]) if number is not None else _issued_at(_moment(text, MIN_TIMESTAMP), services.time_line())
+        if MIN_TIMESTAMP < ts <= services.latest_issued():
+            return Timestamp(ts)
+    now = await services.begin().read_timestamp()
+    line = services.time_line()
+    present = now if line is None or number is not None else max(from_milliseconds(line.wall_ms), MIN_TIMESTAMP)
+    moment = int(number[1]) if number is not None else _moment(text, present)
+    if moment > present:
+        raise InvalidParameterError(f"cannot read AS OF SYSTEM TIME '{text}': it is in the future")
+    if moment <= MIN_TIMESTAMP:
+        raise InvalidParameterError(f"cannot read AS OF SYSTEM TIME '{text}': it is before all time")
+    if number is not None:
+        return Timestamp(moment)
+    return now if moment == present else Timestamp(min(_issued_at(moment, line), now))
+
+
+def is_of_past(session: SessionState, statement: ParsedStatement) -> bool:
+    """Tell whether a statement reads the past."""
+    return statement.as_of is not None or (session.transaction is not None and session.transaction.is_historical)
+
+
+async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read_columns: Mapping[int, Collection[int]]) -> None:
+    """Check that the rows of tables were then where they are now, and had the columns that a statement reads.
+
+    read_columns: ids of columns by table id.  Raises ObjectNotInStateError.
+    """
+    if execution.may_use_indexes():
+        return  # the catalogue has not changed since
+    for named, present in [(family[0], each) for family in map(execution.catalog.family, table_ids) for each in family]:
+        table_id = present.table_id
+        before = None if present.is_view else await read_table(execution.txn, table_id)
+        if before is None:
+            continue
+        if before.partition_key and present.partition_key and before.partition_key.moves != present.partition_key.moves:
+            raise ObjectNotInStateError(
+                f'the rows that table "{present.name}" had then cannot be queried: a partition was attached, detached or dropped since',
+                hint="Query the partitions by their names.  BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
+            )
+        if present.partition_key is not None:
+            continue
+        if before.primary.index_id != present.primary.index_id:
+            raise ObjectNotInStateError(
+                f'the rows that table "{present.name}" had then cannot be queried: it was emptied by TRUNCATE or written anew since',
+                hint="BACKUP ... AS OF SYSTEM TIME still reads them.",
+            )
+        names = {each.name for each in named.columns if each.column_id in read_columns.get(named.table_id, ())}
+        read = [each.column_id for each in present.columns if each.name in names]
+        if lacking := lacking_columns(before, present, read):
+            then = await execution.txn.read_timestamp()
+            found = await table_versions(execution.services.begin, table_id, then, execution.catalog.known_from)
+            versions = [*(table for _, table in found if table is not None), present]
+            for column in lacking:
+                if not column.nullable or was_filled(column, versions):
+                    raise lacking_error(present, column)
+
+
+def moment_of(text: str, now: Timestamp) -> Timestamp:
+    """Return the timestamp that a text means for rows of another cluster, whose oracle cannot be asked.  Raises InvalidParameterError."""
+    number = _NUMBER.fullmatch(text)
+    return Timestamp(int(number[1]) if number is not None else _moment(text, now))
+
+
+def _issued_at(moment: int, line: TimeLine | None) -> int:
+    """Return the timestamp that was issued at a time of day.  Both differ only for a while after the oracle has started."""
+    return moment if line is None or moment <= 0 else from_milliseconds(line.at(moment >> COUNTER_BITS)) + moment % 2**COUNTER_BITS
+
+
+def _moment(text: str, now: int) -> int:
+    """Return the time of day that a text means, in the unit of timestamps."""
+    try:
+        if text.lstrip().startswith(("-", "+")):
+            interval = parse_text(text, INTERVAL)
+            assert isinstance(interval, tuple), interval
+            months, days, microseconds = interval
+            return now + _in_timestamps((months * _DAYS_A_MONTH + days) * _MICROSECONDS_A_DAY + microseconds)
+        moment = parse_text(text, TIMESTAMPTZ)
+        assert isinstance(moment, int), moment
+        return _in_timestamps(moment)
+    except SqlError as error:
+        raise InvalidParameterError(
+            f"AS OF SYSTEM TIME '{text}' is not a time", hint="Write '-10s', '2026-01-31 12:00:00', or a timestamp as a number."
+        ) from error
+
+
+def _in_timestamps(microseconds: int) -> int:
+    return (microseconds << COUNTER_BITS) // 1000

@@ -1,0 +1,176 @@
+"""One call of a routine: all that the compiled body of any language can do.
+
+Invariants:
+- A function that is not VOLATILE only reads, and sees the rows as the calling statement does.
+- No handler of a routine catches a conflict or a cancellation: the statement or its transaction is repeated, or fails.
+"""
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.statements.nested import NestedStatement, assignment_to
+from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.errors import FeatureNotSupportedError, SerializationError, SqlError
+from dsdb.sql.errors.conditions import condition_error
+from dsdb.sql.errors.routines import InvalidTransactionTerminationError
+from dsdb.sql.execute.operators.run import ALL
+from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
+from dsdb.sql.routines.catalog_release import leave_catalog
+from dsdb.sql.routines.subtransactions import subtransaction
+from dsdb.sql.session.context.execution import BlockNeededError, Execution, NestedRunner
+from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
+from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
+from dsdb.sql.session.state.cursors import Cursor, OpenCursors
+from dsdb.sql.session.state.result import Notice, Parameter, Result
+from dsdb.sql.session.state.trigger_queue import TriggerEvent
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum
+
+NOTICES_MAX = 100_000
+"""Notices of one statement.  They wait in memory until it ends; further ones are dropped."""
+NOTICE_CHARS_MAX = 32 << 20
+"""Characters of these notices."""
+TURN_WORK = 5
+"""The work of a turn of a loop, as `Pace` counts it."""
+TURNS_WITH_CATALOG_MAX = 10_000
+"""After so many turns of loops a statement releases the catalogue, so that it delays no schema change."""
+
+_TOO_MANY_NOTICES = Notice("the statement has sent too many notices, so further ones are dropped", "01000", "WARNING")
+
+
+class Frame(msgspec.Struct, eq=False):
+    """One call of a routine.  execution: of the calling statement; inputs: tables that its statements can read by their names."""
+
+    execution: Execution
+    nesting: Nesting
+    call: RoutineCall
+    trigger: TriggerEvent | None = None
+    inputs: StatementInputs = NO_INPUTS
+
+    @property
+    def is_volatile(self) -> bool:
+        """Whether its statements may write, and see the writes of the calling statement."""
+        return self.call.routine.volatility == "v"
+
+    @property
+    def store_rows(self) -> Callable[[], Awaitable[None]] | None:
+        """Stores the rows that the calling statement has gathered, if it is in the middle of a write."""
+        return (self.trigger and self.trigger.store_rows) or self.execution.store_rows
+
+    @property
+    def _runner(self) -> "NestedRunner[Frame]":
+        return self.execution.services.nested
+
+    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
+        """Run a statement.  If it has rows, the result has `rows`: all, or at least as many as are wanted.  Raises SqlErrors.
+
+        stops: a query ends after the wanted rows, and has no effects for others.
+        """
+        return await self._runner.run(self, statement, parameters, wanted, stops)
+
+    async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
+        """Compute further rows of an open query, as a statement of their own.  Raises SqlErrors."""
+        await self._runner.within_statement(self, work)
+
+    def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
+        """Run a statement, and yield its result with a part of the rows at a time; at least once.  Close the generator.
+
+        Many rows wait in Arrow form, in a file if need be.  The caller may run statements, and commit, between two parts.
+        is_loop: the caller may stop early, so the effects of a query wait until their rows are wanted.
+        """
+        return self._runner.parts(self, statement, parameters, is_loop)
+
+    async def cursor(self, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
+        """Begin a statement, and return a cursor over its rows, for the session's cursors.  Raises SqlErrors."""
+        return await self._runner.cursor(self, statement, parameters, is_scrollable)
+
+    def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
+        """Return the type and the value of `SELECT expression`; None if it takes `run`: for a table, a call, or a large value."""
+        return self._runner.evaluate_nowait(self, statement, parameters)
+
+    async def evaluate(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum]:
+        """Return the type and the value of a query of one column and at most one row.  Raises SqlErrors."""
+        found = self._runner.evaluate_nowait(self, statement, parameters)
+        if found is not None:
+            return found
+        result = await self.run(statement, parameters, 1)
+        return result.columns[0].type, result.rows[0][0] if result.rows else None
+
+    async def convert(self, value: Datum, source: SqlType, target: SqlType) -> Datum:
+        """Convert a value by an assignment cast, or else through its text, and check the constraints of a domain.  Raises SqlErrors."""
+        if source == target or (value is None and target.domain is None):
+            return value
+        return (await self.evaluate(assignment_to(target), (Parameter(source, value),)))[1]
+
+    def use_cursors(self) -> OpenCursors:
+        """Return the session's cursors.  A replay could not move them again, so the transaction gets none.  Raises BlockNeededError."""
+        session = self.execution.session
+        if session.transaction is not None:
+            session.transaction.journal.close()
+        elif not session.reads_past:
+            raise BlockNeededError
+        else:
+            hint = "Use BEGIN AS OF SYSTEM TIME."
+            raise FeatureNotSupportedError("a function cannot use cursors in a statement AS OF SYSTEM TIME", hint=hint)
+        return session.cursors
+
+    def binder(self) -> StatementBinder:
+        """Return a binder for names in the present catalogue."""
+        return StatementBinder(self.execution.root.catalog, self.execution.session, (), 0)
+
+    def subtransaction(self) -> AbstractAsyncContextManager[None]:
+        """Undo all that the statements within have done if a SqlError ends it.  Any exception goes on."""
+        return subtransaction(self.execution, self.nesting, self.store_rows)
+
+    async def end_transaction(self, *, commit: bool, chain: bool = False) -> None:
+        """Commit or roll back, and begin the next transaction.  Raises InvalidTransactionTerminationError, and the errors of COMMIT."""
+        nesting = self.nesting
+        if nesting.control is None or nesting.atomic:
+            raise InvalidTransactionTerminationError("invalid transaction termination")
+        if nesting.subtransactions:
+            raise InvalidTransactionTerminationError(f"cannot {'commit' if commit else 'roll back'} while a subtransaction is active")
+        await nesting.control.end_transaction(commit=commit, chain=chain)
+        for execution in self.execution.outwards():
+            execution.take_transaction_of(self.execution.root)
+
+    async def set_transaction(self, statement: TransactionStatement) -> bool:
+        """Run SET TRANSACTION if the transaction has just begun, by beginning it again with these modes.  Tell whether it has."""
+        transaction, nesting = self.execution.session.transaction, self.nesting
+        is_of_modes = statement.verb is Verb.SET_TRANSACTION and statement.as_of is None and statement.snapshot is None
+        if transaction is None or not is_of_modes or not nesting.has_just_begun or nesting.atomic or nesting.subtransactions:
+            return False
+        transaction.level = statement.level or transaction.level
+        transaction.read_only = transaction.read_only if statement.read_only is None else statement.read_only
+        await self.end_transaction(commit=False, chain=True)
+        return True
+
+    def notice(self, notice: Notice) -> None:
+        """Send a notice to the client when the outermost statement ends, unless client_min_messages hides it."""
+        notices, nesting = self.execution.attempt.notices, self.nesting
+        if (notices and notices[-1] is _TOO_MANY_NOTICES) or not self.execution.session.shows(notice.severity):
+            return
+        nesting.notice_chars += sum([len(text or "") for text in (notice.message, notice.detail, notice.hint, notice.context)])
+        notices.append(notice if len(notices) < NOTICES_MAX and nesting.notice_chars <= NOTICE_CHARS_MAX else _TOO_MANY_NOTICES)
+
+    async def pause(self) -> None:
+        """Count a turn of a loop, and let other tasks run now and then.  *Cancellation*: this is where a loop ends."""
+        nesting, pace = self.nesting, self.execution.attempt
+        pace.work += TURN_WORK
+        nesting.turns += 1
+        if pace.work >= PAUSE_COST:
+            await pace.pause()
+        if nesting.turns >= TURNS_WITH_CATALOG_MAX and not nesting.has_left_catalog:
+            await leave_catalog(self.execution.root, nesting)
+
+
+def no_query(result: Result) -> SqlError:
+    """Return the error for a statement that has no rows for a cursor or a loop."""
+    return condition_error("invalid_cursor_definition", f"cannot open {result.tag.rstrip(' 0123456789') or 'empty'} query as cursor")
+
+
+def is_catchable(error: SqlError) -> bool:
+    """Tell whether a routine's handler may catch an error.  After a conflict or a lost node the transaction cannot go on."""
+    return not isinstance(error, SerializationError) and type(error).sqlstate[:2] not in ("08", "57") and type(error).sqlstate != "40003"

@@ -1,0 +1,1 @@
+"""The statements and built-in functions that act on a session, on its transaction, or on other sessions."""

@@ -1,0 +1,173 @@
+"""nextval, setval, currval and lastval.  Each checks the user's rights when it is called.
+
+Not here: where values come from (`dsdb.sql.sequences`).
+"""
+
+from collections.abc import Sequence
+from functools import partial
+
+import msgspec
+
+from dsdb.sql.bind.context.session import current_database, names_of
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.catalog.object_ids import descriptor_id
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.sequence_rows import Position
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_BY_OID
+from dsdb.sql.errors import ObjectNotInStateError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.locks.lock_rows import sequence_lock
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.sequences.own_sequences import OwnSequences
+from dsdb.sql.session.context.catalog_moves import check_sequence
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.locks.tables import take_implicit
+from dsdb.sql.text.names import checked_name_parts
+
+
+def usable_sequence(execution: Execution, named: int | str, rights: Right) -> SequenceDescriptor:
+    """Return a sequence by its oid or name, if the user has one of some rights on it."""
+    catalog, access = execution.catalog, execution.access
+    found: TableDescriptor | SequenceDescriptor | None
+    if isinstance(named, str):
+        names, parts = names_of(catalog, execution.session), checked_name_parts(named)
+        names.check_usage(parts, access)
+        found = names.sequence(parts)
+    elif (found := VIRTUAL_BY_OID.get(named)) is None:
+        database, number = current_database(catalog, execution.session), descriptor_id(named)
+        found = catalog.sequence_by_id(number) or catalog.table_by_id(number)
+        if found is None or found.database_id != database.database_id:
+            raise UndefinedTableError(f"relation with OID {named} does not exist")
+    if not isinstance(found, SequenceDescriptor):
+        raise WrongObjectTypeError(f'"{found.name}" is not a sequence')
+    check_sequence(execution.attempt, found.sequence_id)
+    access.check_reached(found, rights)
+    return found
+
+
+async def _lock(sequence: SequenceDescriptor, execution: Execution) -> None:
+    """Take the implicit lock by which a transaction and ALTER SEQUENCE wait for each other."""
+    execution.session.locks.of_transaction[sequence_lock(sequence, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
+    if sequence.sequence_id in execution.services.watches.by_table:
+        await take_implicit(execution.session, execution.services, execution)
+
+
+async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> list[int]:
+    """Take the next values of a sequence for a statement, which currval and lastval know afterwards."""
+    await _lock(sequence, execution)
+    values = await draw_values(execution, sequence, count)
+    execution.session.sequence_values[sequence.sequence_id] = values[-1]
+    execution.session.last_sequence = sequence.sequence_id
+    return values
+
+
+async def next_values(execution: Execution, calls: Sequence[int | str | None], rows: int) -> list[Sequence[int | None]]:
+    """Make the calls of nextval for some rows at once.  Return the values of each call, as if one row came after the other.
+
+    calls: their arguments.
+    """
+    sequences = [None if named is None or not rows else usable_sequence(execution, named, Right.USAGE | Right.UPDATE) for named in calls]
+    columns: list[Sequence[int | None]] = [[None] * rows] * len(calls)
+    for last, sequence in enumerate(sequences):
+        # Each sequence is taken at its last call, which lastval must know.
+        if sequence is not None and sequence not in sequences[last + 1 :]:
+            places = [at for at, other in enumerate(sequences) if other == sequence]
+            values = await take_values(sequence, rows * len(places), execution)
+            for first, at in enumerate(places):
+                columns[at] = values[first :: len(places)]
+    return columns
+
+
+async def next_value(execution: Execution, named: int | str) -> int:
+    """Run nextval."""
+    return (await take_values(usable_sequence(execution, named, Right.USAGE | Right.UPDATE), 1, execution))[0]
+
+
+async def set_value(execution: Execution, named: int | str, value: int, is_called: bool = True) -> int:
+    """Run setval."""
+    sequence = usable_sequence(execution, named, Right.UPDATE)
+    await _lock(sequence, execution)
+    await set_sequence(execution, sequence, value, is_called=is_called)
+    if is_called:
+        execution.session.sequence_values[sequence.sequence_id] = value
+    return value
+
+
+async def stored_value(execution: Execution, oid: int) -> int | None:
+    """Run pg_sequence_last_value(): the last value that any session has taken; None before the first."""
+    value, is_called = await sequence_position(execution, usable_sequence(execution, oid, Right.USAGE | Right.SELECT))
+    return value if is_called else None
+
+
+def current_value(execution: Execution, named: int | str) -> int:
+    """Run currval."""
+    sequence = usable_sequence(execution, named, Right.USAGE | Right.SELECT)
+    value = execution.session.sequence_values.get(sequence.sequence_id)
+    if value is None:
+        raise ObjectNotInStateError(f'currval of sequence "{sequence.name}" is not yet defined in this session')
+    return value
+
+
+def last_value(execution: Execution) -> int:
+    """Run lastval."""
+    session = execution.session
+    sequence = None if session.last_sequence is None else execution.catalog.sequence_by_id(session.last_sequence)
+    if sequence is None:
+        raise ObjectNotInStateError("lastval is not yet defined in this session")
+    execution.access.check_reached(sequence, Right.USAGE | Right.SELECT)
+    return session.sequence_values[sequence.sequence_id]
+
+
+async def draw_values(execution: Execution, sequence: SequenceDescriptor, count: int) -> list[int]:
+    """Take the next `count` values of a sequence, without a lock and without an effect on currval."""
+    own = _own(execution, sequence)
+    if own is not None:
+        return own.take(sequence, count)
+    committed = await _as_committed(execution, sequence)
+    if execution.attempt.calls is None:
+        return await execution.services.sequences.take(committed, count)
+    # After a restart of the sequence, its earlier values may be given out again.
+    call = ("nextval", committed.sequence_id, committed.generation)
+    return await execution.attempt.calls.many(call, count, partial(execution.services.sequences.take, committed))
+
+
+async def set_sequence(execution: Execution, sequence: SequenceDescriptor, value: int, *, is_called: bool) -> None:
+    """Set the last value of a sequence, or its next one if not is_called."""
+    own = _own(execution, sequence)
+    if own is not None:
+        own.set(sequence, Position(value, is_called))
+    else:
+        call = ("setval", sequence.sequence_id, value, is_called)
+        await execution.once(call, partial(execution.services.sequences.set, sequence, Position(value, is_called)))
+
+
+async def sequence_position(execution: Execution, sequence: SequenceDescriptor, past: Transaction | None = None) -> Position:
+    """Return where a sequence stands.  past: reads at some time; the position is then after all values in rows of that time."""
+    own = _own(execution, sequence) if past is None else None
+    return own.position(sequence) if own is not None else await execution.services.sequences.position(sequence, past)
+
+
+async def settle_sequence(execution: Execution, sequence: SequenceDescriptor) -> Position:
+    """Return where a sequence stands, before its options change."""
+    own = _own(execution, sequence)
+    return own.position(sequence) if own is not None else await execution.services.sequences.settle(sequence)
+
+
+async def _as_committed(execution: Execution, sequence: SequenceDescriptor) -> SequenceDescriptor:
+    """Return a sequence with its latest committed generation, because a restart acts immediately, also on open transactions."""
+    catalogs = execution.services.catalogs
+    if catalogs.is_old:
+        # An idle node may have missed a restart.
+        await catalogs.renew()
+    change = None if execution.draft is None else execution.draft.changes.get(("sequence", sequence.sequence_id))
+    if change is not None and isinstance(change[0], SequenceDescriptor):
+        # Not the generation of the draft: after a rollback, a restart would get the same one.
+        return msgspec.structs.replace(sequence, generation=change[0].generation)
+    newest = (catalogs.newest or execution.catalog).sequence_by_id(sequence.sequence_id)
+    return newest if newest is not None and newest.generation > sequence.generation else sequence
+
+
+def _own(execution: Execution, sequence: SequenceDescriptor) -> OwnSequences | None:
+    if execution.draft is not None and sequence.sequence_id in execution.draft.own_sequences:
+        return execution.attempt.own_sequences
+    return None

@@ -1,0 +1,1 @@
+"""The settings of sessions.  Start with `kinds`."""

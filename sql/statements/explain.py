@@ -1,0 +1,249 @@
+"""EXPLAIN describes the operators of a statement.  EXPLAIN ANALYZE also runs them, writes included, and reports what each did.
+
+Invariants:
+- The statement runs as at its first time: no earlier run has influenced an `Adaptive`.
+- Only EXPLAIN ANALYZE compiles the counting wrappers, so other runs pay nothing for them.
+- The time of an operator includes that of its sources, but not that of its consumer.  Runs in lockstep (`batching`) count once.
+
+Not here: the words and formats (`dsdb.sql.plan.explain`).
+"""
+
+import time
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.execute.engine_queries.select import batches_of
+from dsdb.sql.execute.operators.engine import EXPLAINING
+from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of, table_of
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
+from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN, compile_scan
+from dsdb.sql.execute.operators.steps import filtering, through
+from dsdb.sql.execute.plans.compiler import COMPILERS
+from dsdb.sql.execute.plans.query_plan import CompiledTree, QueryPlan
+from dsdb.sql.parse.session.explain_options import ExplainOptions
+from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.explain.formats import Counts, Node, json_text, text_of
+from dsdb.sql.plan.explain.nodes import Describer, Facts
+from dsdb.sql.plan.explain.report import QueryReport
+from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Scan, Subplan, parts_of
+from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.execution import Execution, Plan
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.table.table_rows import Row, rows_of
+from dsdb.sql.types.sql_type import JSON, TEXT
+
+
+class ExplainPlan:
+    """EXPLAIN of a planned statement.  text: of that statement."""
+
+    is_reading = True  # the catalogue, under its lease
+
+    def __init__(self, inner: Plan, options: ExplainOptions, text: str) -> None:
+        if options.analyze and not isinstance(inner, QueryPlan):
+            raise FeatureNotSupportedError(
+                "EXPLAIN ANALYZE is supported of queries and writes of rows only", hint="EXPLAIN shows the plan without running it."
+            )
+        self._inner = inner
+        self._options = options
+        self._text = text
+        self.is_writing = options.analyze and inner.is_writing
+
+    async def run(self, execution: Execution) -> Result:
+        """Describe the plan."""
+        inner, options, seconds, stages = self._inner, self._options, None, list[StageLines]()
+        if isinstance(inner, QueryPlan):
+            await inner.fetch_values(execution)
+            tree = await inner.tree(execution)
+            analysis = _Analysis(tree)
+            if options.analyze:
+                if not inner.is_writing and (inner.sleeps or tree.in_engine is not None):
+                    await execution.check_and_release_catalog()
+                seconds = await analysis.run(execution)
+            else:
+                await analysis.plan_stages(execution)
+            services = execution.services
+            facts = Facts(
+                tree.names, analysis.stages, analysis.counts, services.runner.node_id, execution.parameters, services.statistics.of
+            )
+            describer = Describer(facts, has_costs=options.has_costs)
+            node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
+            stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
+        else:
+            node = Node(title="Utility Statement")
+        lines = [json_text(node, stages, options, seconds)] if options.is_json else text_of(node, options, seconds)
+        return Result("EXPLAIN", columns=plan_columns(options, execution.session), rows=[(line,) for line in lines], row_count=len(lines))
+
+    async def _row_stages(self, root: Operator, node: Node, describer: Describer, execution: Execution) -> list[StageLines]:
+        """Return the list that FORMAT JSON has for the stages of the engine, for a query that runs by rows instead."""
+        gateway = StageLines(name="gateway", kind="query", sql=self._text, estimated_given=round(root.estimate.rows))
+        if (counts := node.counts) is not None:
+            add_counts([gateway], counts.rows, counts.total_s, QueryReport())
+        for scan, stage in describer.scans:
+            stage.nodes = await execution.services.runner.placement([rows_of(scan.access.table).span])
+        return [gateway, *(stage for _, stage in describer.scans)]
+
+
+class _Analysis:
+    """Finds the stages of a tree's queries in the engine, and with ANALYZE the counts of all operators."""
+
+    def __init__(self, tree: CompiledTree) -> None:
+        self._tree = tree
+        self._compiler = CountingCompiler()
+        self.stages: dict[Operator, list[StageLines]] = {}
+        """Of the last run of each query in the engine."""
+        self.counts: dict[Operator, Counts] | None = None
+
+    async def plan_stages(self, execution: Execution) -> None:
+        """Plan the stages of the queries that the engine would run at once, unless they depend on outer rows."""
+        for query in _first_in_engine(self._tree.root):
+            if not query.is_correlated:
+                await self._choose(query, await stages_of(query, execution, {}), execution)
+
+    async def run(self, execution: Execution) -> float:
+        """Run the tree.  Return the seconds that it took."""
+
+        async def drop(rows: Sequence[Row]) -> int:
+            return ALL
+
+        self.counts = self._compiler.counts
+        produce, begun = self._compiler.compile(self._tree.root), time.perf_counter()
+        run = begin_run(execution)
+        run.shared[EXPLAINING] = self._run_stages
+        await produce(run, drop, ALL)
+        return time.perf_counter() - begun
+
+    async def _choose(self, query: EngineQuery, stages: SelectPlan, execution: Execution) -> Strategy:
+        runner, statistics_of = execution.services.runner, execution.services.statistics.of
+        strategy = await choose_strategy(stages, execution.parameters, runner, statistics_of)
+        self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of)
+        return strategy
+
+    async def _run_stages(self, query: EngineQuery, plan: SelectPlan, execution: Execution) -> Result:
+        strategy = await self._choose(query, plan, execution)
+        stages, report, begun = self.stages[query], QueryReport(), time.perf_counter()
+        result = await run_strategy(strategy.plan, execution, strategy, report)
+        if query is self._tree.in_engine and not self._tree.adds_numbers:
+            # No operator needs the result of a whole statement.
+            rows, result = await _drained(result), Result("SELECT", columns=result.columns, rows=[])
+        else:
+            table = await table_of(result, execution)
+            rows, result = len(table), Result("SELECT", columns=result.columns, batches=batches_of(table))
+        seconds = time.perf_counter() - begun
+        if isinstance(strategy, RunLocally) and not report.is_local:
+            stages[0].actual.append("it ran where its ranges are led, as it does not fit here: EXPLAIN shows how")
+        add_counts(stages, rows, seconds, report)
+        self._compiler.count_run(query, rows, seconds)
+        return result
+
+
+def _first_in_engine(operator: Operator) -> Iterator[EngineQuery]:
+    if isinstance(operator, EngineQuery):
+        yield operator
+    elif isinstance(operator, Adaptive):
+        yield from [operator.in_engine] if operator.is_unlikely else []
+    else:
+        for part in parts_of(operator):
+            yield from _first_in_engine(part.plan if isinstance(part, Subplan) else part)
+
+
+async def _drained(result: Result) -> int:
+    """Read a result to its end; count its rows."""
+    if result.batches is None:
+        return len(result.rows or ())
+    rows = 0
+    async for batch in result.batches:
+        rows += batch.num_rows
+    return rows
+
+
+def plan_columns(options: ExplainOptions, session: SessionState) -> tuple[ResultColumn, ...]:
+    """Return the column of a plan.  Programs of dsdb's own driver expect JSON as a text, and parse it themselves."""
+    return (ResultColumn("QUERY PLAN", JSON if options.is_json and session.is_postgres_client else TEXT),)
+
+
+class _Stopwatch:
+    """Adds up the time during which any run of an operator works."""
+
+    def __init__(self, counts: Counts) -> None:
+        self._counts = counts
+        self._working = 0
+        self._since = 0.0
+
+    def change(self, runs: int) -> float:
+        """Note that runs begin or stop to work.  Return the time so far."""
+        now = time.perf_counter()
+        self._counts.total_s += now - self._since if self._working else 0.0
+        self._working, self._since = self._working + runs, now
+        return self._counts.total_s
+
+
+class CountingCompiler:
+    """Compiles the operators of one run, each with a wrapper that counts its rows and time."""
+
+    def __init__(self) -> None:
+        self.counts: dict[Operator, Counts] = {}
+
+    def compile(self, operator: Operator) -> Producer:
+        """Compile an operator and those below it."""
+        counts = self.counts.setdefault(operator, Counts())
+        if isinstance(operator, EngineQuery):
+            return COMPILERS[EngineQuery](operator, self.compile)
+        if isinstance(operator, Scan):
+            return _counted(self._scan(operator, counts), counts)
+        return _counted(COMPILERS[type(operator)](operator, self.compile), counts)
+
+    def count_run(self, query: EngineQuery, rows: int, seconds: float) -> None:
+        """Count a run in the engine.  It has no wrapper, because some operators start it themselves, to keep its rows in Arrow form."""
+        counts = self.counts.setdefault(query, Counts())
+        counts.loops, counts.rows = counts.loops + 1, counts.rows + rows
+        counts.first_s = counts.total_s = counts.total_s + seconds
+
+    def _scan(self, scan: Scan, counts: Counts) -> Producer:
+        """Test a scan's conditions apart from it, to count the rows that they remove."""
+
+        def count_read(rows: int) -> None:
+            counts.rows_in_spans += rows
+
+        read = compile_scan(msgspec.structs.replace(scan, conditions=()), self.compile, count_read)
+        passing = filtering(scan.conditions, scan.columns, self.compile) if scan.conditions else None
+
+        async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+            counts.rows_read += len(rows)
+            return rows if passing is None else await passing(rows, run)
+
+        least = FILTERED_ROWS_MIN if scan.conditions else 0
+        return through(lambda run, consume, wanted: read(run, consume, max(wanted, least) if wanted else 0), step, is_lazy=False)
+
+
+def _counted(source: Producer, counts: Counts) -> Producer:
+    watch = _Stopwatch(counts)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        begun: float | None = watch.change(+1)
+
+        def pause() -> None:
+            nonlocal begun
+            now = watch.change(-1)
+            counts.first_s, begun = counts.first_s + (0.0 if begun is None else now - begun), None
+
+        async def take(rows: Sequence[Row]) -> int:
+            counts.rows += len(rows)
+            pause()
+            try:
+                return await consume(rows)
+            finally:
+                watch.change(+1)
+
+        counts.loops += 1
+        try:
+            return await source(run, take, wanted)
+        finally:
+            pause()
+
+    return produce

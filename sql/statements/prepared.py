@@ -1,0 +1,184 @@
+"""PREPARE, DEALLOCATE and EXECUTE.  The executor replaces an EXECUTE, also under EXPLAIN, by the prepared statement and its parameters.
+
+    PREPARE q AS SELECT … WHERE id = $1
+    EXECUTE q(1 + 1)                        ─▶  SELECT … WHERE id = $1, with $1 = 2
+
+Invariants:
+- A prepared statement belongs to its session.  A rollback neither removes nor restores it.
+- PREPARE finds the same errors as running the statement would, and decides the types of all parameters.
+- The arguments are evaluated once, also if the statement is retried.
+- The result has the columns that it had at PREPARE.
+"""
+
+from collections.abc import Sequence
+from contextlib import aclosing
+
+import msgspec
+
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.statements.bound_statement import Prepare, PreparedStatement, bind_argument
+from dsdb.sql.bind.statements.text_cache import exact
+from dsdb.sql.errors import (
+    DuplicatePreparedStatementError,
+    FeatureNotSupportedError,
+    ProgramLimitError,
+    SqlSyntaxError,
+    UndefinedParameterError,
+    UndefinedPreparedStatementError,
+)
+from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
+from dsdb.sql.parse.session.calls import DeallocateStatement, ExecuteStatement
+from dsdb.sql.pg_catalog.functions.reader import StatementReader
+from dsdb.sql.ports.transaction_status import TransactionStatus
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.execution import Execution, StatementServices
+from dsdb.sql.session.state.attempt import Attempt
+from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.plan_cache import parameter_converters
+from dsdb.sql.text.plurals import counted
+from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.times.clock import read_by_clock
+from dsdb.storage.datum import Datum
+
+PREPARED_MAX = 10_000
+"""Prepared statements of one session."""
+CALLS = (ExecuteStatement, ExplainStatement)
+"""Statements that may call a prepared one."""
+
+
+class PreparePlan:
+    """A planned PREPARE."""
+
+    is_writing = False
+    is_reading = True  # the catalogue, under its lease
+
+    def __init__(self, prepare: Prepare) -> None:
+        self._name, self._prepared = prepare.name, prepare.prepared
+
+    async def run(self, execution: Execution) -> Result:
+        """Keep the statement in the session."""
+        prepared = execution.session.prepared
+        if self._name in prepared:
+            raise DuplicatePreparedStatementError(f'prepared statement "{self._name}" already exists')
+        if len(prepared) >= PREPARED_MAX:
+            raise ProgramLimitError(f"a session has at most {PREPARED_MAX} prepared statements", hint="DEALLOCATE some.")
+        execution.session.take_prepared(self._name, self._prepared)
+        return Result("PREPARE")
+
+
+class DeallocatePlan:
+    """DEALLOCATE."""
+
+    is_writing = is_reading = False
+
+    def __init__(self, statement: DeallocateStatement) -> None:
+        self._name = statement.name
+
+    async def run(self, execution: Execution) -> Result:
+        """Forget one prepared statement, or all."""
+        prepared = execution.session.prepared
+        if self._name is None:
+            prepared.clear()
+            return Result("DEALLOCATE ALL")
+        if prepared.pop(self._name, None) is None:
+            raise UndefinedPreparedStatementError(f'prepared statement "{self._name}" does not exist')
+        return Result("DEALLOCATE")
+
+
+class ChangedResultError(FeatureNotSupportedError):
+    """A prepared statement has other columns than before.  asyncpg and JDBC then prepare it again."""
+
+    routine = "RevalidateCachedQuery"
+
+
+class PreparedCall(msgspec.Struct, frozen=True, kw_only=True):
+    """What an EXECUTE runs.  columns: those that its result must have, None if any will do."""
+
+    statement: ParsedStatement
+    parameters: tuple[Parameter, ...]
+    columns: tuple[ResultColumn, ...] | None
+
+
+async def resolve_execute(
+    services: StatementServices, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]
+) -> PreparedCall | None:
+    """Return the prepared statement that an EXECUTE calls, with its parameters; None for any other statement.
+
+    In a failed transaction it also returns None, because no statement may run there.
+    Raises UndefinedPreparedStatementError, SqlSyntaxError, and the errors of the arguments.
+    """
+    tree = statement.tree
+    explained = tree if isinstance(tree, ExplainStatement) else None
+    call = tree if explained is None else explained.statement.tree
+    if not isinstance(call, ExecuteStatement) or session.status is TransactionStatus.FAILED:
+        return None
+    prepared = session.prepared.get(call.name)
+    if prepared is None:
+        raise UndefinedPreparedStatementError(f'prepared statement "{call.name}" does not exist')
+    if len(call.arguments) != len(prepared.types):
+        detail = f"Expected {len(prepared.types)} parameters but got {len(call.arguments)}."
+        raise SqlSyntaxError(f'wrong number of parameters for prepared statement "{call.name}"', detail=detail)
+    values = await _arguments(services, session, statement, call, prepared, parameters) if call.arguments else ()
+    if explained is None:
+        return PreparedCall(statement=prepared.statement, parameters=values, columns=prepared.columns)
+    text = f"EXPLAIN {explained.options} {prepared.statement.text}"  # the key of its plan
+    inner = exact(prepared.statement)
+    described = msgspec.structs.replace(inner, text=text, tree=msgspec.structs.replace(explained, statement=inner))
+    return PreparedCall(statement=described, parameters=values, columns=None)
+
+
+async def check_columns(call: PreparedCall, result: Result) -> Result:
+    """Return the result of a prepared statement.  Raises FeatureNotSupportedError if it has other columns than at PREPARE."""
+    if call.columns is None or [_signature(column) for column in call.columns] == [_signature(column) for column in result.columns]:
+        return result
+    if result.batches is not None:
+        async with aclosing(result.batches):  # type: ignore[type-var]
+            pass
+    raise ChangedResultError("cached plan must not change result type", hint="DEALLOCATE the statement, and PREPARE it again.")
+
+
+def _signature(column: ResultColumn) -> tuple[str, TypeName]:
+    return column.name, column.type.name
+
+
+async def _arguments(
+    services: StatementServices,
+    session: SessionState,
+    statement: ParsedStatement,
+    call: ExecuteStatement,
+    prepared: PreparedStatement,
+    parameters: Sequence[Parameter],
+) -> tuple[Parameter, ...]:
+    """Evaluate the arguments.  parameters: of the EXECUTE itself, which its arguments may name."""
+    if len(parameters) != statement.parameters:
+        raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
+    transaction = session.transaction
+    catalog = None if transaction is None else transaction.shown_catalog
+    held = None
+    if catalog is None:
+        catalog = held = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
+    try:
+        types = [parameter.type for parameter in parameters]
+        binder = StatementBinder(catalog, session, types, len(parameters))
+        wanted = list(map(catalog.present_type, prepared.types))
+        bound = [bind_argument(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, wanted), start=1)]
+    finally:
+        if held is not None:
+            services.catalogs.release(held)
+    began = services.now()
+    now = began if transaction is None else transaction.now
+    values: list[Datum] = [
+        given.value if convert is None or given.value is None else read_by_clock(now, session.settings.formats.zone, convert, given.value)
+        for given, convert in zip(parameters, parameter_converters(types, binder))
+    ]
+    values += (began, now, session.caller.number)
+    # Arguments such as 't'::regclass read the catalogue.
+    reader, session.caller.reader = (
+        session.caller.reader,
+        StatementReader(Execution(services, session, Attempt(catalog, catalog), catalog, services.begin())),
+    )
+    try:
+        return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, wanted))
+    finally:
+        session.caller.reader = reader
