@@ -1,4 +1,4 @@
-"""A full backup with its incremental ones, and which files have the rows of a moment.
+"""A full backup with its incremental ones, and which files have the rows of a point in time (a *moment*).
 
     full ──────── 0001 ──────── 0002
      │  changes ▸  │  changes ▸  │
@@ -102,8 +102,8 @@ def timestamp_for(chain: Sequence[Link], moment: Timestamp | None) -> Timestamp:
     return near[0] if near and moment not in near else moment
 
 
-def place_of(chain: Sequence[Link], moment: Timestamp) -> int:
-    """Return the place of the first backup at or after a moment.  Raises InvalidParameterError if the moment cannot be restored."""
+def link_index_at(chain: Sequence[Link], moment: Timestamp) -> int:
+    """Return the index of the first backup at or after a moment.  Raises InvalidParameterError if the moment cannot be restored."""
     place = next((place for place, link in enumerate(chain) if link.saved.timestamp >= moment), 0)
     following = chain[place].saved
     if following.timestamp == moment:
@@ -122,7 +122,7 @@ def place_of(chain: Sequence[Link], moment: Timestamp) -> int:
 
 def at_moment(chain: Sequence[Link], moment: Timestamp) -> Manifest:
     """Return a manifest with the definitions and sequences of a moment.  Raises SqlErrors, DatabaseError."""
-    place = place_of(chain, moment)
+    place = link_index_at(chain, moment)
     following = chain[place].saved
     if following.timestamp == moment:
         return following

@@ -22,10 +22,10 @@ import msgspec
 import trio
 
 from dsdb.backup.definitions import Definitions, Part, check_owned, definitions_of, settled
+from dsdb.backup.descriptor_rewrite import DescriptorRewrite
 from dsdb.backup.index_copies import IndexCopies, has_whole_indexes
 from dsdb.backup.jobs import running
 from dsdb.backup.new_oids import object_columns
-from dsdb.backup.placing import Placing
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
@@ -67,7 +67,7 @@ class Clone:
 
     async def run(self) -> tuple[Notice, ...]:
         """Create the database, and return notices.  Raises SqlErrors, PortError."""
-        # A trial comes first, so that a statement that is refused copies nothing.
+        # A dry run comes first, so that a statement that is refused copies nothing.
         trial = CatalogEditor(self._execution.catalog, partial(_given, 0))
         skipped = await add_database(self._statement, self._execution.session, trial)
         check_changes(trial, self._execution.session)
@@ -144,8 +144,8 @@ class Clone:
         _, target = editor.changes["database", database_id]
         assert isinstance(target, DatabaseDescriptor), "it was just added"
         access, is_past = Access(editor.catalog, session.current_user), self._statement.as_of is not None
-        placing = _ClonePlacing(definitions, self._ids, editor.catalog, target, access, is_past)
-        await placing.edit(editor)
+        rewrite = _CloneRewrite(definitions, self._ids, editor.catalog, target, access, is_past)
+        await rewrite.edit(editor)
 
         async def before_commit(txn: Transaction) -> Timestamp:
             await copies.keep(txn)
@@ -154,11 +154,11 @@ class Clone:
             return await session.locks.deadline_under(editor.catalog)
 
         editor.before_commit = before_commit
-        return (*placing.notices, *untrusted_warnings(placing.routines, self._execution))
+        return (*rewrite.notices, *untrusted_warnings(rewrite.routines, self._execution))
 
 
-class _ClonePlacing(Placing):
-    """Places the definitions of a template.  Their new ids are given, and their roles are those of this cluster."""
+class _CloneRewrite(DescriptorRewrite):
+    """Rewrites the descriptors of a template.  Their new ids are given, and their roles are those of this cluster."""
 
     def __init__(
         self, definitions: Definitions, ids: Mapping[int, int], catalog: Catalog, target: DatabaseDescriptor, access: Access, is_past: bool

@@ -9,9 +9,9 @@ All functions block, so call them in a worker thread.
 """
 
 from dsdb.backup.chain import Chain, read_chain
+from dsdb.backup.descriptor_rewrite import warning
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import MANIFEST, OF_DATABASE, SCHEDULED, UNFINISHED, time_text
-from dsdb.backup.placing import warning
 from dsdb.backup.threads import UndefinedFileError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.rows.result_columns import ResultColumn

@@ -4,7 +4,7 @@ Invariants:
 - Ids are those of the cluster that made the backup.  Roles are there by name only.
 - No schema change is under way in them: a table is as it was before the change, or as it will be if the change can no longer fail.
 
-Not here: giving them a place in another database (`placing`).
+Not here: rewriting them for another database (`descriptor_rewrite`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -68,7 +68,7 @@ class Definitions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Undo(msgspec.Struct, frozen=True, kw_only=True):
-    """Leads from the definitions at a timestamp to those just before it."""
+    """An undo record: turns the definitions at a timestamp into those just before it."""
 
     timestamp: Timestamp
     added: tuple[int, ...]
@@ -85,7 +85,7 @@ class Undo(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def undo_of(timestamp: Timestamp, before: Definitions | None, after: Definitions | None) -> Undo:
-    """Return what leads from the definitions after a change to those before it."""
+    """Return the undo record of a change of the definitions."""
     if before is None or after is None:
         return Undo(timestamp=timestamp, added=(), before=before)
     old, new = before.parts, after.parts

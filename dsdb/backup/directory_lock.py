@@ -1,7 +1,7 @@
 """Lets one BACKUP at a time write to a directory, whichever node or cluster runs it and however it spells the path.
 
 A local directory has a file with an `flock`, which the system releases when the process ends.  Object stores have no locks, and keys
-need not allow deletes.  There each writer has a marker, whose size changes as a sign of life:
+need not allow deletes.  There each writer has a marker, whose size changes as a heartbeat:
 
     wait until no other marker is in use ─▶ write the own one ─▶ list again: no other ─▶ write the backup ─▶ empty the marker
       a size changes: refuse                                     another: the one with the higher name is refused
@@ -9,7 +9,7 @@ need not allow deletes.  There each writer has a marker, whose size changes as a
 
 Invariants:
 - Of two writers, at least one sees the marker of the other, because each lists after it has written.
-- A writer begins a file only within HOLD_S of a sign of life after which it was not revoked.
+- A writer begins a file only within HOLD_S of a heartbeat after which it was not revoked.
 
 The methods of the locks block, so they run in worker threads.
 """
@@ -38,10 +38,10 @@ if sys.platform != "win32":
     import fcntl
 
 BEAT_S = 2.0
-"""Time between two signs of life."""
+"""Time between two heartbeats."""
 HOLD_S = 5.0
 SILENT_S = 20.0
-"""After this long without a sign of life, a writer counts as dead.  The time beyond HOLD_S is for its last request."""
+"""After this long without a heartbeat, a writer counts as dead.  The time beyond HOLD_S is for its last request."""
 POLL_S = 0.25
 RELEASE_S = 2.0
 """Time limit for emptying the marker.  If that fails, the next writer waits for SILENT_S."""
@@ -135,7 +135,7 @@ class _Marker:
         self._size = 0
         """Of the own marker; 0 if it has none."""
         self._beat_at = 0.0
-        """When the last sign of life began that found no revocation."""
+        """When the last heartbeat began that found no revocation."""
         self._beating = threading.Lock()
         self.ended = threading.Event()
 
@@ -152,7 +152,7 @@ class _Marker:
         threading.Thread(target=self._keep, name="backup lock", daemon=True).start()
 
     def _check_wanted(self) -> None:
-        """End the retries of a cancelled statement, and those of signs of life after the end."""
+        """End the retries of a cancelled statement, and those of heartbeats after the end."""
         if not check_cancelled() and self.ended.is_set():
             raise in_use(self._folder)
 
@@ -162,7 +162,7 @@ class _Marker:
         return {name: size for name, size in sizes.items() if size and name != self._own and _is_in_force(name, sizes)}
 
     def _wait_for(self, others: dict[str, int]) -> None:
-        """Wait until some markers are empty, or revoke them.  Raises ObjectInUseError at a sign of life."""
+        """Wait until some markers are empty, or revoke them.  Raises ObjectInUseError at a heartbeat."""
         since, is_revoked = time.monotonic(), False
         while others and not is_revoked:
             self._markers.retries.pause(POLL_S)
@@ -171,16 +171,16 @@ class _Marker:
             if listed_at - since >= SILENT_S and all(sizes.get(name) == size for name, size in others.items()):
                 for name in others:
                     self._markers.write(name + _REVOKED, b"")
-                # A sign of life just before the revocation would not have seen it.
+                # A heartbeat just before the revocation would not have seen it.
                 sizes, is_revoked = self._markers.sizes(), True
             if any(sizes.get(name) not in (None, 0, size) for name, size in others.items()):
                 raise in_use(self._folder)
             others = {name: size for name, size in others.items() if sizes.get(name)}
             if time.monotonic() - listed_at > HOLD_S:
-                since = time.monotonic()  # the store had an outage, in which no writer could show life
+                since = time.monotonic()  # the store had an outage, in which no writer could write a heartbeat
 
     def _beat(self) -> None:
-        """Give a sign of life.  Raises ObjectInUseError, DatabaseError."""
+        """Write a heartbeat.  Raises ObjectInUseError, DatabaseError."""
         with self._beating:
             if self.ended.is_set():
                 raise in_use(self._folder)
@@ -198,7 +198,7 @@ class _Marker:
 
     def _check(self) -> None:
         """Make sure that the lock still holds, before a write.  Raises ObjectInUseError, DatabaseError."""
-        # The first sign of life may have waited for the end of an outage.
+        # The first heartbeat may have waited for the end of an outage.
         for _ in range(2):
             if self.ended.is_set() or time.monotonic() - self._beat_at > HOLD_S:
                 self._beat()

@@ -1,4 +1,4 @@
-"""What became of the definitions between two backups, and the periods in which the rows of each table can be followed by their versions.
+"""The schema changes between two backups, and the periods in which row versions alone describe the changes of each table.
 
     t    ├── ADD COLUMN ── DROP COLUMN ──┤├── TRUNCATE ──────────┤      two periods
     u                  ├── CREATE ── DROP ┤                              one
@@ -50,7 +50,7 @@ class Period:
         self.end = end
         """Its last timestamp."""
 
-    def may_go_on(self, table: TableDescriptor) -> bool:
+    def includes_next_version(self, table: TableDescriptor) -> bool:
         """Tell whether the next version of the table belongs to it."""
         last = self.versions[-1]
         types = {column.column_id: _without_labels(column.type) for column in last.columns}
@@ -116,7 +116,7 @@ class History:
         self._definitions = None if database is None else definitions_of(catalog, database, None if self._paths is None else tables)
         self.sequence_ids.update(each.sequence_id for each in (self._definitions.sequences if self._definitions else ()))
         for table_id, period in list(self._open.items()):
-            if table_id not in tables or not period.may_go_on(tables[table_id]):
+            if table_id not in tables or not period.includes_next_version(tables[table_id]):
                 self._open.pop(table_id).end = just_before(ts)
             elif tables[table_id] is not period.versions[-1]:
                 period.versions.append(tables[table_id])

@@ -1,4 +1,4 @@
-"""BACKUP … INCREMENTAL: adds to a backup what has changed since the last one.
+"""BACKUP … INCREMENTAL: adds the changes since the last backup.
 
     definitions, sequences    all their versions
     each period of a table    all rows at its begin, unless it goes on from the last backup; then all versions of its rows (`history`)
@@ -57,7 +57,7 @@ class IncrementalBackup(Backup):
         protecting = await self._protected(last.timestamp)
         txn = self._services.begin(read_ts=until)
         catalog = await self._catalog_of(txn)
-        self._statement = _replace(self._statement, database=last.database, tables=_left_of(last, catalog))
+        self._statement = _replace(self._statement, database=last.database, tables=_remaining_tables(last, catalog))
         planned = await self._plan(catalog, txn, until)
         if not last.cluster_id:
             await self._check_same_tables(last, protecting)
@@ -177,7 +177,7 @@ class IncrementalBackup(Backup):
         return count
 
 
-def _left_of(last: Manifest, catalog: Catalog) -> tuple[TableName, ...]:
+def _remaining_tables(last: Manifest, catalog: Catalog) -> tuple[TableName, ...]:
     """Return the names of the tables in a backup of some tables that still exist; () for a whole database.  Raises UndefinedTableError."""
     database = catalog.database(last.database)
     if last.is_whole or database is None:

@@ -13,11 +13,11 @@ import trio
 from dsdb.backup.chain import Chain, Link, Rows, rows_at
 from dsdb.backup.cluster.contents import all_databases, cluster_of, read_database
 from dsdb.backup.definitions import Definitions, Part
+from dsdb.backup.descriptor_rewrite import DescriptorRewrite, warning
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import SavedColumn, TableFile, sizes_differ, time_text
 from dsdb.backup.new_ids import OBJECT_FIELDS, ids_in
 from dsdb.backup.old_backups import OldBackup
-from dsdb.backup.placing import Placing, warning
 from dsdb.backup.restoring import index_writer, unfinished_warning
 from dsdb.backup.row_source import stored_values
 from dsdb.backup.table_files import read_rows
@@ -165,7 +165,9 @@ async def _made(definitions: Definitions, *, is_whole: bool) -> Catalog:
     editor = CatalogEditor(catalog, new_id)
     if not is_whole:
         definitions = _without_other_tables(definitions)
-    await Placing(definitions, None if is_whole else definitions.stored, catalog, database, Access(catalog, ROOT.name, ROOT)).edit(editor)
+    await DescriptorRewrite(
+        definitions, None if is_whole else definitions.stored, catalog, database, Access(catalog, ROOT.name, ROOT)
+    ).edit(editor)
     return catalog.changed(editor.changes)
 
 

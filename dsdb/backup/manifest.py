@@ -123,7 +123,7 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SavedDuties(msgspec.Struct, frozen=True, kw_only=True):
-    """What a cluster does beside holding data, without the progress (`cluster.duties`)."""
+    """Schedules, changefeeds and placement rules, without their progress (`cluster.duties`)."""
 
     schedules: tuple[BackupSchedule, ...] = ()
     feeds: tuple[ChangeFeed, ...] = ()
@@ -134,7 +134,7 @@ class SavedDuties(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SavedCluster(msgspec.Struct, frozen=True, kw_only=True):
-    """What a backup of the cluster has beside the backups of its databases."""
+    """The cluster-wide part of a backup of the cluster."""
 
     format: int = formats.CLUSTER
     """Of the catalogue, as in `Definitions`."""

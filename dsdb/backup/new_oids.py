@@ -1,4 +1,4 @@
-"""Gives the values of REGCLASS and the types like it the oids that their objects have in a copy of the database.
+"""Gives the values of REGCLASS and other oid types the oids that their objects have in a copy of the database.
 
 Invariants:
 - Different oids stay different, because they may be keys.
@@ -18,7 +18,7 @@ from dsdb.sql.types.named_objects import object_conversion
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
 
 _UNUSED_IDS_FROM = 1 << 27
-"""No cluster counts so far."""
+"""Above the ids of every cluster."""
 
 
 def object_columns(table: TableDescriptor) -> list[ColumnDescriptor]:

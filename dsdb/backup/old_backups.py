@@ -1,12 +1,12 @@
 """Translates a backup of version 1, which has SQL statements, into descriptors.
 
-    BEGIN ─▶ the statements, mended, on tables without rows ─▶ the draft of the catalogue has the descriptors ─▶ ROLLBACK
+    BEGIN ─▶ the statements, repaired, on tables without rows ─▶ the draft of the catalogue has the descriptors ─▶ ROLLBACK
 
 Invariants:
 - Only statements that change the catalogue within a transaction run, with the user's rights, and nothing is committed.
 - A view or a comment that cannot be made is left out with a warning, so that it does not keep the rows from the user.
 
-Not here: what is wrong with the texts (`old_statements`).
+Not here: repairing the statements (`old_statements`).
 """
 
 import contextlib
@@ -16,10 +16,10 @@ import msgspec
 
 from dsdb.backup.chain import Files, Rows
 from dsdb.backup.definitions import Definitions, definitions_of
+from dsdb.backup.descriptor_rewrite import warning
+from dsdb.backup.internal_session import InternalSession
 from dsdb.backup.manifest import OWN_NAME, Manifest, SavedColumn, SavedTable
-from dsdb.backup.old_statements import OldTable, mended_tables, position_of, search_path, sql_name, with_index_schemas
-from dsdb.backup.own_session import OwnSession
-from dsdb.backup.placing import warning
+from dsdb.backup.old_statements import OldTable, position_of, repaired_tables, search_path, sql_name, with_index_schemas
 from dsdb.sql.bind.context.effects import catalog_change, must_be_alone
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -49,7 +49,7 @@ class OldBackup:
         self._is_check = is_check
         self.notices: list[Notice] = []
         self._statements = list(saved.statements) if only is None else self._of_tables([table.path for table in only])
-        self._session = OwnSession(execution, execution.session.database)
+        self._session = InternalSession(execution, execution.session.database)
         # Released versions allowed indexes and generated columns that depend on the time zone.
         self._session.state.change_setting("check_immutability", "off")
         self._schemas = [each.name for each in self._statements if each.kind == "schema"]
@@ -97,7 +97,7 @@ class OldBackup:
     async def _create(self, *, is_beside_others: bool) -> None:
         """Run the statements for all objects."""
         tables = [OldTable(each.schema, each.name, each.text) for each in self._of_kind("table")]
-        mended = mended_tables(tables, [each.text for each in self._of_kind("sequence", "position")])
+        mended = repaired_tables(tables, [each.text for each in self._of_kind("sequence", "position")])
         self.notices += map(warning, mended.warnings)
         for each in self._of_kind("schema", "type", "sequence"):
             async with self._tolerating(_DUPLICATES if is_beside_others else (), is_silent=True):

@@ -6,12 +6,12 @@
 The indexes of a large table are loaded after its rows.
 
 Invariants:
-- A database appears under its name only when it is complete.  What a failed run left is dropped, by it or by the next one.
+- A database appears under its name only when it is complete.  A failed run drops the incomplete database, or else the next run does.
 - Nothing is overwritten: a table, or a database with anything in it, is an error if it exists.
 - Each file is compared with its checksum, and the rows with their number, before they count.
 - Rows are stored as they were.  Only index entries are computed; no default, constraint or policy is evaluated.
 
-Not here: new ids, roles and names (`placing`), and backups of version 1 (`old_backups`).
+Not here: new ids, roles and names (`descriptor_rewrite`), and backups of version 1 (`old_backups`).
 """
 
 import contextlib
@@ -26,12 +26,12 @@ import trio
 
 from dsdb.backup.chain import Chain, Link, Rows, at_moment, check_complete, rows_at
 from dsdb.backup.definitions import Definitions
+from dsdb.backup.descriptor_rewrite import DescriptorRewrite, warning
+from dsdb.backup.internal_session import InternalSession
 from dsdb.backup.jobs import running
 from dsdb.backup.manifest import Manifest, TableFile
 from dsdb.backup.new_oids import NewOids
 from dsdb.backup.old_backups import OldBackup
-from dsdb.backup.own_session import OwnSession
-from dsdb.backup.placing import Placing, warning
 from dsdb.backup.row_source import RowSource
 from dsdb.backup.threads import in_thread
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -80,7 +80,7 @@ _replace = msgspec.structs.replace
 
 
 class Contents(msgspec.Struct, kw_only=True):
-    """What is restored.  rows: by the id of their table; a materialized view without any is refreshed."""
+    """The tables and rows to restore.  rows: by the id of their table; a materialized view without any is refreshed."""
 
     definitions: Definitions
     next_values: dict[int, int]
@@ -108,7 +108,7 @@ class Restore:
     """One run of RESTORE."""
 
     def __init__(self, statement: RestoreStatement, execution: Execution, roles: Mapping[int, RoleDescriptor] | None = None) -> None:
-        """roles: as of `Placing`."""
+        """roles: as of `DescriptorRewrite`."""
         self._statement = statement
         self._execution = execution
         self._services = execution.services
@@ -121,7 +121,7 @@ class Restore:
         self.restored_tables: dict[int, RestoredTable] = {}
         """The tables and materialized views, by their ids in the backup, once they are defined."""
         self.tables = self.rows = self.bytes = 0
-        """What was restored, and the size of its files."""
+        """The restored tables and rows, and the size of its files."""
 
     async def run(self, chain: Sequence[Link], moment: Timestamp) -> None:
         """Restore a moment of the backups of a database.  Raises SqlErrors."""
@@ -192,15 +192,15 @@ class Restore:
             await self._services.catalogs.change(self.publish, committed=self._execution.session.note_commit)
 
     @contextlib.asynccontextmanager
-    async def unpublished(self, contents: Contents, job: ImportJob) -> AsyncIterator[OwnSession]:
+    async def unpublished(self, contents: Contents, job: ImportJob) -> AsyncIterator[InternalSession]:
         """Make the database under its marked name, and yield a session in it.  Drop it if anything fails.  Raises SqlErrors."""
         made = self.database + MARK
-        outer = OwnSession(self._execution, self._execution.session.database)
+        outer = InternalSession(self._execution, self._execution.session.database)
         drop = f"DROP DATABASE IF EXISTS {quoted_name(made)} CASCADE"
         await outer.run(drop)
         try:
             await outer.run(f"CREATE DATABASE {quoted_name(made)}")
-            session = OwnSession(self._execution, made)
+            session = InternalSession(self._execution, made)
             async with session.transaction():
                 await session.step(partial(self._define, contents, None))
                 await session.run("COMMIT")
@@ -239,7 +239,7 @@ class Restore:
     # ---- Some tables ----
 
     async def _restore_tables(self, contents: Contents, job: ImportJob) -> None:
-        session = OwnSession(self._execution, self.database)
+        session = InternalSession(self._execution, self.database)
         async with session.transaction():
             await session.step(partial(self._define, contents, contents.tables))
             for table_id in contents.rows:
@@ -263,30 +263,30 @@ class Restore:
         tables = [_replace(each, is_populated=False) if each.table_id in empty else each for each in definitions.tables]
         target = current_database(catalog, execution.session)
         definitions = _replace(definitions, tables=tuple(map(without_versions, tables)))
-        placing = Placing(definitions, only, catalog, target, execution.access, self._roles)
+        rewrite = DescriptorRewrite(definitions, only, catalog, target, execution.access, self._roles)
         editor = CatalogEditor(catalog, execution.services.catalogs.take_id)
-        await placing.edit(editor)
-        placing.notices += check_restored(placing.routines, self._execution)
+        await rewrite.edit(editor)
+        rewrite.notices += check_restored(rewrite.routines, self._execution)
         # The check would also give the objects to the user, with the target's default privileges.
         changes = dict(editor.changes)
         check_changes(editor, execution.session)
         editor.changes = changes
         execution.note_edited(editor)
         for number, value in contents.next_values.items():
-            sequence = execution.catalog.sequence_by_id(placing.ids.get(number, 0))
+            sequence = execution.catalog.sequence_by_id(rewrite.ids.get(number, 0))
             if sequence is not None and ("sequence", sequence.sequence_id) in changes:
                 assert execution.attempt.own_sequences is not None, "within a transaction"
                 execution.attempt.own_sequences.begin(sequence, counting_of(sequence).before(value))
-        self._new_ids = placing.ids
+        self._new_ids = rewrite.ids
         roles: Mapping[int, RoleDescriptor | None] = self._roles or {old: catalog.role(name) for old, name in definitions.roles.items()}
-        self._oids = NewOids(placing.ids, {number: role.role_id for number, role in roles.items() if role is not None})
+        self._oids = NewOids(rewrite.ids, {number: role.role_id for number, role in roles.items() if role is not None})
         saved, wanted = definitions.catalog(), set(contents.tables)
         self.restored_tables = {
-            table.table_id: RestoredTable(target.database_id, placing.ids[table.table_id], relation_name(table, saved))
+            table.table_id: RestoredTable(target.database_id, rewrite.ids[table.table_id], relation_name(table, saved))
             for table in definitions.tables
             if table.table_id in wanted
         }
-        self.notices += [notice for notice in placing.notices if notice not in self.notices]
+        self.notices += [notice for notice in rewrite.notices if notice not in self.notices]
 
     def _load_of(self, table_id: int, contents: Contents, job: ImportJob) -> "_Load":
         old = next(table for table in contents.definitions.tables if table.table_id == table_id)
@@ -296,7 +296,7 @@ class Restore:
         if missing := sorted(name for number, name in contents.definitions.roles.items() if number in self._oids.missing_roles):
             self.notices.append(warning(f"values of regrole name nothing where their roles do not exist here: {', '.join(missing)}"))
 
-    async def refresh(self, session: OwnSession, contents: Contents) -> None:
+    async def refresh(self, session: InternalSession, contents: Contents) -> None:
         """Compute the materialized views whose rows the backup lacks, the oldest first.  One that fails stays empty."""
         catalog = contents.definitions.catalog()
         for view in contents.definitions.tables:

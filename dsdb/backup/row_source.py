@@ -6,7 +6,7 @@
 Invariants:
 - Both are in the order of keys, so only the changed keys of one file of the copy are in memory.
 - A column is found in files by its id, and a label by the name that it had when the file was written.
-- No value is computed again, or checked against a constraint.  REGCLASS and its like follow their objects to the new oids.
+- No value is computed again, or checked against a constraint.  Values of oid types get the new oids of their objects.
 
 All methods block, so call them in a worker thread.
 """

@@ -1,12 +1,15 @@
-"""Runs the statements about backups at their node (`dsdb.sql.session.context.services.BackupService`).
+"""Runs the statements about backups at their node (`dsdb.sql.session.context.execution.BackupService`).
 
 Invariants:
 - Only a superuser makes the node use its own files, keys or network.  Others give a URL with their own keys.
 """
 
 import os
-from contextlib import nullcontext
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
+from urllib.parse import quote, unquote
 
 from dsdb.backup.chain import Chain, folder_name, read_chain, timestamp_for
 from dsdb.backup.cloning import Clone
@@ -15,25 +18,18 @@ from dsdb.backup.cluster.duties import omitted_duties
 from dsdb.backup.cluster.restoring import ClusterRestore
 from dsdb.backup.cluster.writing import ClusterBackup
 from dsdb.backup.collection import latest_in, list_backups
+from dsdb.backup.descriptor_rewrite import warning
 from dsdb.backup.directory_lock import in_use, locked
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.inspecting import inspect
 from dsdb.backup.manifest import MANIFEST, Manifest, time_text
-from dsdb.backup.outcomes import BackupOutcomes
-from dsdb.backup.own_keys import OPTIONS, with_own_keys
-from dsdb.backup.placing import warning
 from dsdb.backup.restoring import Restore, unfinished_warning
 from dsdb.backup.threads import UndefinedFileError, in_thread
 from dsdb.backup.writing import Backup, check_free
+from dsdb.files.locations import url_parts
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import (
-    FeatureNotSupportedError,
-    InsufficientPrivilegeError,
-    InvalidParameterError,
-    SqlError,
-    WrongObjectTypeError,
-)
+from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, InvalidParameterError, SqlError, WrongObjectTypeError
 from dsdb.sql.history.as_of import moment_of
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest, BackupStatement, ListBackupsStatement, RestoreStatement
@@ -50,6 +46,35 @@ _DONE = tuple(
     ResultColumn(name, TEXT if name in ("place", "database", "system_time") else BIGINT)
     for name in ("node_id", "place", "database", "system_time", "tables", "rows", "bytes")
 )
+_BUCKET = re.compile(r"[a-z0-9][a-z0-9._-]*", re.ASCII | re.IGNORECASE)
+_OPTIONS = {
+    "region": re.compile(r"[a-z0-9-]+"),  # it becomes part of the server's name
+    "scheme": re.compile(r"https?"),
+    "allow_bucket_creation": re.compile(r"true|false|0|1"),
+    "allow_bucket_deletion": re.compile(r"true|false|0|1"),
+}
+
+
+class BackupOutcomes:
+    """Counts a node's BACKUP statements since its start, those of schedules too, for metrics."""
+
+    def __init__(self) -> None:
+        self.succeeded = 0
+        self.failed = 0
+        """Also those that were cancelled: they left no backup either."""
+        self.succeeded_at_s = 0.0
+        """When the last complete backup ended, since the epoch; 0 if none has."""
+
+    @contextmanager
+    def counted(self, now_us: Callable[[], int]) -> Iterator[None]:
+        """Count the block as one backup.  A user without the right to make it does not count, or every user could raise an alert."""
+        try:
+            yield
+        except BaseException as error:
+            self.failed += not isinstance(error, InsufficientPrivilegeError)
+            raise
+        self.succeeded += 1
+        self.succeeded_at_s = now_us() / 1_000_000
 
 
 class NodeBackups:
@@ -181,12 +206,12 @@ def _checked_place(statement: BackupRequest, execution: Execution) -> str:
     place = statement.place
     access = Access(execution.catalog, execution.session.current_user)
     if not access.role.is_superuser:
-        own = with_own_keys(place)
+        own = url_with_credentials(place)
         if own is None or statement.key_file is not None:
             raise InsufficientPrivilegeError(
                 "permission denied to use files and keys of the node",
                 hint="It takes a superuser, or a URL with keys of your own: s3://KEY:SECRET@bucket/directory, "
-                f"with no other options than {', '.join(OPTIONS)}.",
+                f"with no other options than {', '.join(_OPTIONS)}.",
             )
         return own
     if not place.strip():
@@ -202,3 +227,26 @@ def _key_in(path: str) -> bytes:
         return read_key_file(Path(path))
     except EncryptionError as error:
         raise InvalidParameterError(str(error)) from None
+
+
+def url_with_credentials(url: str) -> str | None:
+    """Return a normalised S3 URL with the user's credentials; None if a place may use the node's files, credentials or network.
+
+        s3://KEY:SECRET@bucket/directory?region=eu-central-1
+
+    Invariants:
+    - A URL passes only if all its parts are on an allowlist.  So an option that a later library adds is refused.
+    - The URL that is used is built from the checked parts, so no other parser can read anything else in it.
+    """
+    parts = url_parts(url)
+    if parts is None or parts.scheme.lower() != "s3":
+        return None
+    key, _, secret = map(unquote, parts.log_in.partition(":"))
+    # Without one of them, the library would take the node's.
+    if not (key.strip() and secret.strip() and (key + secret).isprintable()) or not _BUCKET.fullmatch(parts.path.partition("/")[0]):
+        return None
+    options = [tuple(map(unquote, pair.partition("=")[::2])) for pair in parts.options.split("&")] if parts.options else []
+    if "?" in parts.path or any(name not in _OPTIONS or not _OPTIONS[name].fullmatch(value) for name, value in options):
+        return None
+    query = "&".join(f"{name}={value}" for name, value in options)
+    return f"s3://{quote(key, safe='')}:{quote(secret, safe='')}@{parts.path}{'?' if query else ''}{query}"

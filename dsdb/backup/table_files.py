@@ -16,7 +16,7 @@ import pyarrow.parquet as pq
 
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import TableFile
-from dsdb.backup.threads import run_behind_others
+from dsdb.backup.threads import run_at_low_priority
 from dsdb.files.client_columns import for_clients
 from dsdb.files.writing import ParquetFileWriter
 from dsdb.protocol.messages import Column
@@ -40,7 +40,7 @@ class TableFileWriter:
         schema, _ = for_clients(self._columns, self._given, iter(()), has_structs=False)
         self._out = pa.BufferOutputStream()
         self._rows = 0
-        self._writer = ParquetFileWriter(self._out, schema, folder.parquet_encryption(), encode=run_behind_others)
+        self._writer = ParquetFileWriter(self._out, schema, folder.parquet_encryption(), encode=run_at_low_priority)
 
     def write(self, batches: Sequence[pa.RecordBatch]) -> None:
         """Add rows."""

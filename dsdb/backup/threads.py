@@ -1,6 +1,6 @@
 """Runs the work on files in worker threads, and turns errors of files into SQL errors.
 
-Encoding takes nearly all processor time of a backup.  `run_behind_others` does it in threads of low priority, which get what clients
+Encoding takes nearly all processor time of a backup.  `run_at_low_priority` does it in threads of low priority, which get what clients
 leave of the processors.  Such a thread must hardly run Python code: if it loses its processor while it has the interpreter's lock, the
 event loop waits.
 """
@@ -57,8 +57,8 @@ def _lower_priority() -> None:
 _encoders = ThreadPoolExecutor(THREADS_MAX, "backup encoder", _lower_priority)
 
 
-def run_behind_others(encode: Callable[[], None]) -> None:
-    """Run a function with hardly any Python code, and wait for its end.  Call it in a worker thread."""
+def run_at_low_priority(encode: Callable[[], None]) -> None:
+    """Run a function that releases the GIL in a low-priority thread, and wait for its end.  Call it in a worker thread."""
     _encoders.submit(encode).result()
 
 

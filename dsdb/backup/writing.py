@@ -79,7 +79,7 @@ PAUSE_S = 1.0
 CONTINUED_S = 86_400.0
 """An unfinished backup that is older is begun again, so that nobody takes its rows for newer ones."""
 NOTE_S = 5.0
-"""Least time between two versions of `unfinished.json`.  What was written after the last one is written again."""
+"""Least time between two versions of `unfinished.json`.  A resumed backup rewrites the files after the last one."""
 LAST_NOTE_S = 1.0
 """Time limit for noting the written files after a failure, which may be one of the object store."""
 _TOO_OLD = "Raise the cluster setting version_age above the time that the backup takes, and repeat it."
@@ -93,7 +93,7 @@ class Piece(NamedTuple):
     txn: Transaction
 
 
-class Whole(NamedTuple):
+class ParentBackup(NamedTuple):
     """The backup of the cluster to which that of a database belongs.  It protects the old versions.  catalog: at its earliest timestamp."""
 
     job: ImportJob
@@ -104,7 +104,7 @@ class Backup:
     """One run of BACKUP."""
 
     def __init__(
-        self, statement: BackupStatement, execution: Execution, folder: BackupFolder, cluster_id: str, whole: Whole | None = None
+        self, statement: BackupStatement, execution: Execution, folder: BackupFolder, cluster_id: str, whole: ParentBackup | None = None
     ) -> None:
         self._whole = whole
         self._cluster_id = cluster_id

@@ -314,7 +314,7 @@ def _mended(manifest: Manifest, warn: Callable[[str], None]) -> Manifest:
     }
     after = [*map(_restart, manifest.counters), *manifest.after]
     others = [*before, *[text for each in manifest.tables for text in each.before], *after]
-    mended = old_statements.mended_tables([OldTable(each.schema, each.name, each.create) for each in manifest.tables], others, owned)
+    mended = old_statements.repaired_tables([OldTable(each.schema, each.name, each.create) for each in manifest.tables], others, owned)
     for text in mended.warnings:
         warn(text)
     tables, checks, last = [], [], list(manifest.last)

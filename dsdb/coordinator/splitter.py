@@ -1,6 +1,6 @@
 """Splits ranges by size and load.  Each node splits those that it leads and that have become too large or too busy.
 
-    `LoadWatch.split_candidates` ─▶ `find_split_key` ─▶ split, as ALTER TABLE … SPLIT AT does ─▶ event ─▶ balance leases and replicas
+    `LoadMonitor.split_candidates` ─▶ `find_split_key` ─▶ split, as ALTER TABLE … SPLIT AT does ─▶ event ─▶ balance leases and replicas
 
 The leaseholder does this itself, because it knows sizes, loads and keys, and needs no coordinator.  A new leaseholder measures anew
 (docs/decisions/cluster.md).
@@ -27,7 +27,7 @@ from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.store.load.range_settings import SplitLimits, StoredSettings
-from dsdb.store.reports.range_load import LoadWatch, SplitCandidate
+from dsdb.store.reports.range_load import LoadMonitor, SplitCandidate
 
 log = logging.getLogger("dsdb.coordinator")
 
@@ -47,7 +47,7 @@ class Splitter:
     def __init__(
         self,
         *,
-        loads: LoadWatch,
+        loads: LoadMonitor,
         split: Callable[[Sequence[bytes]], Awaitable[None]],
         router: Router,
         clock: Clock,
@@ -107,12 +107,12 @@ class Splitter:
             try:
                 await self._split((key,))
             except (PortError, SqlError) as error:
-                self._loads.let_rest(candidate.range_id, BACKOFF_S)
+                self._loads.start_cooldown(candidate.range_id, BACKOFF_S)
                 log.warning("%s (failed: %s)", what, error)
             else:
                 self._events.record("split", candidate.range_id, what)
         except BaseException:
-            self._loads.let_rest(candidate.range_id, BACKOFF_S)
+            self._loads.start_cooldown(candidate.range_id, BACKOFF_S)
             raise
         finally:
             self._underway.discard(candidate.range_id)

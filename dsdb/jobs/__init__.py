@@ -3,7 +3,7 @@
 `runner` starts and adopts the jobs that have a row with an owner: `schema_changes`, `change_feeds`, `subscriptions`, `backup_schedules` and
 `row_ttl`.  `imports` tracks imports, backups and restores, which end with their sessions.
 
-The rest is periodic maintenance.  `abandoned_locks`, `cleanup`, `idle_watches` and `statistics_renewal` act on the node that leads the
+The rest is periodic maintenance.  `abandoned_locks`, `cleanup`, `idle_watches` and `StatisticsRenewal` act on the node that leads the
 system range, and `garbage_collection` on every node.
 """
 
@@ -16,9 +16,8 @@ from dsdb.jobs.idle_watches import IdleWatches
 from dsdb.jobs.imports import Imports
 from dsdb.jobs.row_ttl import RowTtlJobs, ttl_job_infos
 from dsdb.jobs.schema_changes import SchemaChanges
-from dsdb.jobs.statistics_renewal import StatisticsRenewal
 from dsdb.jobs.table_growth import TableGrowth
-from dsdb.jobs.table_statistics import Statistics
+from dsdb.jobs.table_statistics import Statistics, StatisticsRenewal
 from dsdb.jobs.version_holds import VersionHolds
 
 __all__ = [

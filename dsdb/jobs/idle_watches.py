@@ -1,4 +1,4 @@
-"""Removes the watches of tables that LOCK TABLE no longer uses, so that statements there cost nothing extra again (rule 44).
+"""Removes the watches of tables that LOCK TABLE no longer uses (rule 44).  A *watch* makes all statements on a table store their locks.
 
 Invariants:
 - The transaction that removes a watch has read the queue of its table, and found no explicit claim.

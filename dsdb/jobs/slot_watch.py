@@ -1,4 +1,4 @@
-"""Looks after the rows of replication slots: deletes those that count as absent, marks lost slots, and lists the others for metrics."""
+"""Maintains the rows of replication slots: deletes obsolete ones, marks lost slots, and lists the others for metrics."""
 
 import logging
 from collections.abc import Callable, Sequence

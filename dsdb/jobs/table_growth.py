@@ -1,4 +1,4 @@
-"""Notices tables that have outgrown their statistics, and has them surveyed at once, by a quick survey of a few blocks.
+"""Notices tables that have outgrown their statistics, and has a few of their blocks sampled (a quick *survey*).
 
     a commit adds rows ─▶ expected rows of the table ─┬─ a fifth more than the statistics say ─▶ survey within a second or so
                                                       └─ by one load, or twice as many ─▶ also tell the other nodes;
@@ -8,7 +8,7 @@ A load itself never waits, and a series of loads that no query interrupts causes
 
 Invariants:
 - Planners wait for a table for at most WAIT_S after the first of them has begun to.
-- Surveys that no planner waits for take at most one part in REST_TIMES of the time.
+- Surveys that no planner waits for take at most one part in PAUSE_FACTOR of the time.
 - Expected rows are a guess: a survey that begins after the guess replaces it.
 
 Not here: changes that leave a table's size as it is (`table_statistics`).
@@ -36,7 +36,7 @@ WAIT_S = 2.0
 """Longest wait of a planner.  A quick survey takes about 25 ms for each column of a large table."""
 REST_S = 1.0
 """Least time before a survey that no planner waits for."""
-REST_TIMES = 30
+PAUSE_FACTOR = 30
 """Such a survey is also put off for so many times the duration of the last one."""
 RESTS_MAX = 20
 """While loads go on, it is put off by REST_S again, up to so many times."""
@@ -183,9 +183,9 @@ class TableGrowth:
             while left or self._wanted:
                 table_id = min(self._wanted or left)
                 left.discard(table_id)
-                await self._settle(table_id)
+                await self._survey_and_reset(table_id)
             self._is_wanted = trio.Event()
-            rest_s = max(REST_S, REST_TIMES * (self._clock.now() - began))
+            rest_s = max(REST_S, PAUSE_FACTOR * (self._clock.now() - began))
 
     async def _rest(self, rest_s: float) -> None:
         """Wait for some time, and then for the end of a series of loads; or until a planner waits."""
@@ -197,7 +197,7 @@ class TableGrowth:
             if loads == self._loads:
                 return
 
-    async def _settle(self, table_id: int) -> None:
+    async def _survey_and_reset(self, table_id: int) -> None:
         """Survey a table.  Whatever comes of that, only the rows that were added meanwhile count from now on."""
         size = self._sizes.get(table_id)
         if size is not None:

@@ -1,11 +1,11 @@
 """Stores table statistics, caches them on every node for the planner, and requests new ones when a table has changed.
 
-    ANALYZE, or `statistics_renewal` ─ survey ─▶ 03 "statistics" table id          facts about columns
+    ANALYZE, or `StatisticsRenewal` ─ survey ─▶ 03 "statistics" table id          facts about columns
                                                  03 "statistics_sample" table id   some rows
                                                  03 "statistics_news"              timestamp of the last change
     every REFRESH_S, on each node: timestamp changed? ─▶ read new statistics ─▶ `of` returns them from memory
 
-    rows written by statements ─ counted by node ─ at random, sooner for many rows ─▶ 03 "statistics_wish" table id ─▶ `statistics_renewal`
+    rows written by statements ─ counted by node ─ at random, sooner for many rows ─▶ 03 "statistics_wish" table id ─▶ `StatisticsRenewal`
 
 No node counts all changes of a table.  So each node requests new statistics with a probability that causes about one request for each
 `statistics_percent` of the table's rows, as CockroachDB's automatic statistics do.
@@ -21,7 +21,7 @@ Not here: statistics just after a load (`table_growth`).
 import logging
 import random
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from functools import partial
 from typing import Protocol
@@ -31,6 +31,7 @@ import trio
 
 from dsdb.env import Clock, Offload
 from dsdb.env.beats import sleep_to_beat
+from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.kv.requests import ScanReply, ScanRequest
@@ -67,6 +68,13 @@ _CHANGED_AT = system_key("statistics_news")
 _REQUESTS = system_key("statistics_wish")
 _ENCODE = msgspec.msgpack.Encoder().encode
 _DECODE = msgspec.msgpack.Decoder(TableStatistics).decode
+INTERVAL_S = 10.0
+"""Time between two checks for requests."""
+TASK = "statistics of tables"
+EXPECTED = (KvError, PortError, SqlError)
+"""Errors that the next check retries."""
+WORK_SHARE = 0.2
+"""Largest share of the time for a background survey while statements run."""
 
 
 class Survey(Protocol):
@@ -342,3 +350,66 @@ class Statistics:
 
 def _table_of(key: bytes, prefix: bytes) -> int:
     return decode_id(key, len(prefix))[0]
+
+
+class Tables(Protocol):
+    """The method of the catalogue that renewal needs."""
+
+    def table_by_id(self, table_id: int) -> TableDescriptor | None:
+        """Return a table, None if it does not exist."""
+
+
+class StatisticsRenewal:
+    """Renews the statistics of tables that have changed a lot, one after the other, on the node that leads the system range.
+
+        03 "statistics_wish" table id ─▶ survey, for a small part of the time ─▶ store the statistics, delete the request
+
+    Invariants:
+    - The cluster surveys one table at a time, on one node at a time.
+    - The statistics of dropped tables are removed.
+    - A table whose survey fails does not delay the others.
+    """
+
+    def __init__(
+        self,
+        *,
+        statistics: Statistics,
+        tables: Callable[[], Tables | None],
+        renew_tables: Callable[[], Awaitable[None]],
+        is_leader: Callable[[], bool],
+        interval_s: float = INTERVAL_S,
+        tasks: BackgroundTasks | None = None,
+    ) -> None:
+        """tables: returns this node's newest copy of the catalogue, None before the first; renew_tables: fetches a newer one."""
+        self._tasks = tasks or BackgroundTasks()
+        self._statistics = statistics
+        self._tables = tables
+        self._renew_tables = renew_tables
+        self._is_leader = is_leader
+        self._interval_s = interval_s
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Check for requests and renew statistics until cancelled."""
+        task_status.started()
+        while True:
+            await trio.sleep(self._interval_s)
+            if self._is_leader():
+                try:
+                    await self._step()
+                except EXPECTED as error:
+                    log.info("requests for new table statistics were not read: %s", error)
+
+    async def _step(self) -> None:
+        requested = await self._statistics.requested()
+        concerned = sorted({*self._statistics.known_tables(), *requested})
+        tables = self._tables()
+        if tables is None or any(tables.table_by_id(table_id) is None for table_id in concerned):
+            await self._renew_tables()
+            tables = self._tables()
+        assert tables is not None, "as renewed"
+        for table_id in concerned:
+            table = tables.table_by_id(table_id)
+            if table is None:
+                await self._tasks.attempt(TASK, f"dropped table {table_id}", self._statistics.forget, table_id, expected=EXPECTED)
+            elif table_id in requested and self._statistics.percent:
+                await self._tasks.attempt(TASK, f"table {table.name}", self._statistics.renew, table, WORK_SHARE, expected=EXPECTED)

@@ -8,9 +8,9 @@ from dsdb.env import Clock, Offload
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.flow import Gatherer, Surveyor, SurveyRunner
 from dsdb.jobs import Statistics, StatisticsRenewal, TableGrowth
-from dsdb.jobs.statistics_renewal import TASK as RENEWAL_TASK
 from dsdb.jobs.table_growth import TABLE_LOADED, TableSize
 from dsdb.jobs.table_growth import TASK as GROWTH_TASK
+from dsdb.jobs.table_statistics import TASK as RENEWAL_TASK
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.ranges import Router

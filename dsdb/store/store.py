@@ -1,8 +1,8 @@
 """The store: the public class, which creates the parts and connects them.
 
-    Store ─┬─ RequestServer                 (`requests/request_server`, `requests/evaluate`)
-           ├─ RaftLoop  write, sync, apply  (`raft_loop/loop`, `replica/state_machine`)
-           ├─ Ticker    ticks and support   (`raft_loop/ticker`, `leases/liveness`)
+    Store ─┬─ RequestServer                 (`requests/request_server`, `evaluation/evaluate`)
+           ├─ RaftLoop  write, sync, apply  (`raft_loop/loop`, `state/state_machine`)
+           ├─ Ticker    ticks and support   (`leases/ticker`, `shared/liveness`)
            ├─ RangeSplitter, MembershipChanges, SnapshotSender, SnapshotReceiver: ranges change and move
            └─ Replica × n
 
@@ -57,7 +57,7 @@ from dsdb.store.range_changes.split import RangeSplitter
 from dsdb.store.replica.leaseholder import count_held, list_locks
 from dsdb.store.replica.replica import Replica
 from dsdb.store.reports.old_versions import OldVersions
-from dsdb.store.reports.range_load import LoadWatch
+from dsdb.store.reports.range_load import LoadMonitor
 from dsdb.store.reports.replica_reports import ReplicaReporter, ReplicaStatus, status_of
 from dsdb.store.requests.describe import describe
 from dsdb.store.requests.request_server import RequestServer
@@ -148,7 +148,7 @@ class Store(LoopEvents):
         self.folding = Folding(self._context, self._replicas, self._loop, disk if worker is None else worker)
         self._reclaim = DiskReclaim(self._context, self._replicas, self._loop)
         self.old_versions = OldVersions(self._context, self._leaseholders)
-        self.loads = LoadWatch(self._context, self._replicas)
+        self.loads = LoadMonitor(self._context, self._replicas)
         self.reports = ReplicaReporter(self._context, self._replicas, self._leaseholders, identity.created_ms)
         self._add_handlers(disk)
         self.merges = RangeMerger(self._context, self._replicas, disk, self._serving)
@@ -559,7 +559,7 @@ class Store(LoopEvents):
         return self._serving.replica(SYSTEM_RANGE).machine.state.mark
 
     def is_live(self, store_id: StoreId) -> bool:
-        """Return whether a store showed signs of life within the last promise: it supports this store or asked for support."""
+        """Return whether a store was live within the last promise: it supports this store or asked for support."""
         liveness = self._context.liveness
         return liveness.promises(store_id) or liveness.supported_until(store_id) > self._context.clock.now()
 

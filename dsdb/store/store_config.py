@@ -24,7 +24,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Such a follower gets a command at once after a pause this long, or if the others have not committed it in this time."""
     support_interval_s: float = 0.15
     """Time between two support requests to a store.  Five fit into one promise, so three may be lost or late.  An idle store sends three
-    in that time (`raft_loop/ticker`)."""
+    in that time (`leases/ticker`)."""
     support_duration_s: float = 0.75
     """How long a promise of support lasts.  The ranges of a dead leader have no leader for at most this long, plus an election."""
     clock_drift_max: float = 0.01

@@ -192,7 +192,7 @@ def test_single_databases_and_tables_are_taken_from_it(source: Connection, tmp_p
 @pytest.mark.long
 def test_only_superusers_back_up_and_restore_the_cluster(source: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # Let the directory pass for a URL with keys of her own, so that no other machine is asked.
-    monkeypatch.setattr(service, "with_own_keys", lambda place: place if place.startswith(str(tmp_path)) else None)
+    monkeypatch.setattr(service, "url_with_credentials", lambda place: place if place.startswith(str(tmp_path)) else None)
     source.execute(f"BACKUP CLUSTER INTO '{tmp_path}/b'; ALTER ROLE ann CREATEDB CREATEROLE; SET ROLE ann")
     for text in (
         "BACKUP CLUSTER INTO '{}/c'",

@@ -223,7 +223,7 @@ def test_an_increment_of_another_cluster_is_refused_and_an_unfinished_one_is_nam
 
 def test_a_user_who_is_no_superuser_owns_all_that_is_restored(node: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # Let the directory pass for a URL with keys of her own.
-    monkeypatch.setattr(service, "with_own_keys", lambda place: place)
+    monkeypatch.setattr(service, "url_with_credentials", lambda place: place)
     with entered(node, "shared", is_new=True) as source:
         source.execute("CREATE ROLE eve CREATEDB; CREATE ROLE joe; CREATE SCHEMA s")
         source.execute("CREATE TABLE s.t (id SERIAL); GRANT SELECT ON s.t TO joe")
@@ -244,7 +244,7 @@ def test_a_user_who_is_no_superuser_owns_all_that_is_restored(node: Connection, 
 
 
 def test_only_a_superuser_restores_functions_in_python(node: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "with_own_keys", lambda place: place)
+    monkeypatch.setattr(service, "url_with_credentials", lambda place: place)
     with entered(node, "scripted", is_new=True) as source:
         source.execute("CREATE FUNCTION f() RETURNS int LANGUAGE plpython3u AS 'return 7'; CREATE ROLE ida CREATEDB")
         source.execute(f"BACKUP INTO '{tmp_path}/b'; SET ROLE ida")

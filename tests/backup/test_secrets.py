@@ -3,7 +3,7 @@
 import pytest
 
 import dsdb
-from dsdb.backup.own_keys import with_own_keys
+from dsdb.backup.service import url_with_credentials
 from dsdb.files.locations import public_name
 from dsdb.sql.passwords.hiding import without_passwords
 
@@ -17,7 +17,7 @@ from dsdb.sql.passwords.hiding import without_passwords
     ],
 )
 def test_a_url_with_own_keys_is_used_in_a_plain_spelling(given: str, used: str) -> None:
-    assert (with_own_keys(given), with_own_keys(used)) == (used, used)
+    assert (url_with_credentials(given), url_with_credentials(used)) == (used, used)
 
 
 def test_every_other_place_needs_a_superuser() -> None:
@@ -26,7 +26,7 @@ def test_every_other_place_needs_a_superuser() -> None:
     places = """/backups file:///backups hdfs://K:S@h/d gs://K:S@bucket/d gs://anonymous@bucket/d http://K:S@h/d s3://bucket/d s3://K@bucket/d
         s3://K:@bucket/d s3://:S@bucket/d s3://%00:%00@bucket/d s3://K:S@bucket:9000/d s3://K:S@/d s3://K:S@b%2Ex/d s3://bucket/K:S@d"""
     for place in (*places.split(), *[f"s3://K:S@bucket/d?{option}" for option in options.split()]):
-        assert with_own_keys(place) is None, place
+        assert url_with_credentials(place) is None, place
 
 
 PLACES = [

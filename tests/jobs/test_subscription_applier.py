@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from dsdb.jobs.subscriptions import applier
 from dsdb.jobs.subscriptions.applier import Applier
-from dsdb.jobs.subscriptions.lag import Lag
-from dsdb.jobs.subscriptions.target import SupersededError, Target
+from dsdb.jobs.subscriptions.subscription_run import Lag
+from dsdb.jobs.subscriptions.target import SubscriberSession, SupersededError
 from dsdb.postgres_client import pgoutput
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.jobs.subscriptions import Progress, SubscribedTable, all_progress, put_row
@@ -82,11 +82,11 @@ class Subscriber:
         [found] = await all_progress(self.database.services.begin(), None)
         return found
 
-    async def target(self) -> Target:
+    async def target(self) -> SubscriberSession:
         found = await self.progress()
-        return Target(found.subscription, found.origin, self.database.services, self.database.executor, lambda: None)
+        return SubscriberSession(found.subscription, found.origin, self.database.services, self.database.executor, lambda: None)
 
-    async def apply(self, stream: Stream | Sequence[bytes], target: Target | None = None) -> None:
+    async def apply(self, stream: Stream | Sequence[bytes], target: SubscriberSession | None = None) -> None:
         stream, tables = stream if isinstance(stream, Stream) else Stream(stream), (await self.progress()).tables
         async with (target or await self.target()).opened() as opened:
             with suppress(SourceError):

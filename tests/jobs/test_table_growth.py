@@ -81,7 +81,7 @@ def test_planners_wait_for_the_statistics_of_a_load(script: str, name: str, rows
 
 def test_a_table_that_grows_in_small_steps_is_surveyed_in_the_background(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(table_growth, "REST_S", 0.0)
-    monkeypatch.setattr(table_growth, "REST_TIMES", 0)
+    monkeypatch.setattr(table_growth, "PAUSE_FACTOR", 0)
 
     async def scenario(node: Node) -> None:
         assert node.parts is not None

@@ -292,7 +292,7 @@ def test_only_owners_back_up_and_only_superusers_use_the_nodes_files(
     with pytest.raises(dsdb.ProgrammingError, match="permission denied to use files and keys of the node"):
         connection.execute(f"BACKUP TABLE hers INTO 's3://KEY:SECRET@bucket/c' WITH (key_file = '{tmp_path}/key')")
     # Let the directory pass for a URL with keys of his own, so that no other machine is asked.
-    monkeypatch.setattr(service, "with_own_keys", lambda place: place if place.startswith(str(tmp_path)) else None)
+    monkeypatch.setattr(service, "url_with_credentials", lambda place: place if place.startswith(str(tmp_path)) else None)
     with pytest.raises(dsdb.ProgrammingError, match="must be owner of table hers"):
         connection.execute(f"BACKUP TABLE hers INTO '{tmp_path}/c'")
     with pytest.raises(dsdb.ProgrammingError, match="must be owner of table hers"):

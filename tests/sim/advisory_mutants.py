@@ -1,7 +1,6 @@
 """Planted faults in locks and migrations (rules 43, 44, 49 and 50), which `advisory_sim` and `migration_sim` must find: `make mutants`."""
 
 from dataclasses import dataclass
-from typing import Any
 
 import pytest
 
@@ -31,15 +30,7 @@ def sessions_outlive_their_lease(patch: pytest.MonkeyPatch) -> None:
 
 def leases_are_revoked_by_timestamps_alone(patch: pytest.MonkeyPatch) -> None:
     """A lease on locks is revoked as soon as it has expired, however fast the oracle's time runs."""
-
-    class AllSilent(abandoned_locks.LastBeats[Any]):
-        def __class_getitem__(cls, _: object) -> Any:
-            return cls
-
-        def silent(self, beats: Any, now: float) -> Any:
-            return set(beats)
-
-    patch.setattr(abandoned_locks, "LastBeats", AllSilent)
+    patch.setattr(abandoned_locks, "SILENT_S", 0.0)
 
 
 def holders_commit_without_a_deadline(patch: pytest.MonkeyPatch) -> None:

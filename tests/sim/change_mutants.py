@@ -18,7 +18,7 @@ from dsdb.storage.columnar.folding import merge_changes
 from dsdb.store.evaluation import block_changes, intents
 from dsdb.store.evaluation.block_changes import _Lookup
 from dsdb.store.maintenance.folding import Folding
-from dsdb.store.raft_loop import large_commands as parts
+from dsdb.store.raft_loop import large_commands
 from dsdb.store.requests.change_reads import ChangeReads
 from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.store.requests.request_server import RequestServer
@@ -217,7 +217,7 @@ def runs_take_keys_that_their_block_has(patch: Patch) -> None:
 
 def merged_blocks_are_not_read(patch: Patch) -> None:
     """A replica whose first blocks come from a merge goes on reading only its delta."""
-    rewrite(patch, parts.apply_part, ("replica.has_blocks = True", "pass"))
+    rewrite(patch, large_commands.apply_part, ("replica.has_blocks = True", "pass"))
 
 
 def folds_run_during_merges(patch: Patch) -> None:

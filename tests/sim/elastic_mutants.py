@@ -52,7 +52,7 @@ def snapshots_are_not_summed(patch: pytest.MonkeyPatch) -> None:
             return b""
 
     for module in (chunks, receiver):
-        patch.setattr(module, "new_whole", Nothing)
+        patch.setattr(module, "new_stream_checksum", Nothing)
     patch.setattr(chunks, "zlib", SimpleNamespace(crc32=lambda body: 0))
 
 

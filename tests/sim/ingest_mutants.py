@@ -81,7 +81,7 @@ def followers_read_past_block_intents(patch: pytest.MonkeyPatch) -> None:
 
 def blocks_are_laid_over_rows(patch: pytest.MonkeyPatch) -> None:
     """A block intent is laid over existing rows and intents."""
-    patch.setattr(block_intents, "_is_void", lambda replica, span, last_key: not replica.machine.provisional.overlapping(span))
+    patch.setattr(block_intents, "_is_empty_span", lambda replica, span, last_key: not replica.machine.provisional.overlapping(span))
 
 
 def blocks_are_laid_over_blocks(patch: pytest.MonkeyPatch) -> None:
@@ -91,7 +91,7 @@ def blocks_are_laid_over_blocks(patch: pytest.MonkeyPatch) -> None:
         has_rows = replica.context.engine.first(Family.DELTA, span.start, last_key + SUFFIXES_END) is not None
         return not has_rows and not replica.machine.provisional.overlapping(span)
 
-    patch.setattr(block_intents, "_is_void", is_void)
+    patch.setattr(block_intents, "_is_empty_span", is_void)
 
 
 def blocks_are_laid_below_reads(patch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from dsdb.kv.intent_requests import ResolveItem
 from dsdb.storage.versions import KeyState
-from dsdb.store.replica.cleanup_queue import Step, StepKind
+from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.requests import lock_request_server
 from dsdb.store.requests.node_commits import _Commit
@@ -53,7 +53,7 @@ def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
     def too_soon(self: Cleanups, meta: Any, ts: Any, parts: Any) -> None:
         after_commit(self, meta, ts, parts)
         for replica, keys in parts[1:]:
-            self.add(replica, Step(StepKind.RESOLVE, ResolveItem(meta.attempt, keys, ts), lambda _: None))
+            self.add(replica, CleanupStep(CleanupKind.RESOLVE, ResolveItem(meta.attempt, keys, ts), lambda _: None))
             propose_steps(replica)
 
     patch.setattr(Cleanups, "after_commit", too_soon)

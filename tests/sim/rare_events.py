@@ -31,14 +31,14 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.statements import executor
 from dsdb.storage import mvcc
 from dsdb.store.evaluation import evaluate, intents
-from dsdb.store.evaluation.intents import Awaited
+from dsdb.store.evaluation.intents import PushWait
 from dsdb.store.load import key_sample
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.store.maintenance.folding import Folding
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
 from dsdb.store.reports import range_load
-from dsdb.store.reports.range_load import LoadWatch
+from dsdb.store.reports.range_load import LoadMonitor
 from dsdb.store.state.commands import CommitCommand, EndTxnCommand
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.transactions.conflicts import IntentClearer
@@ -256,7 +256,7 @@ class Hooks:
 
             return wrapped
 
-        self.wrap(LoadWatch, "find_split_key", find_split_key)
+        self.wrap(LoadMonitor, "find_split_key", find_split_key)
         if splits_soon:
             soon = StoredSettings(max_bytes=SOON_BYTES, load_requests=SOON_REQUESTS)
             self.wrap(range_load, "SplitLimits", lambda original: lambda stored: original({CLUSTER_TABLE: soon, **stored}))
@@ -286,7 +286,7 @@ class Hooks:
                 txn_state, attempt = replica.txn_state, request.meta.attempt
                 had_record, had_tombstone = attempt in replica.machine.records, txn_state.outcome(attempt) is not None
                 reply = original(replica, request, patience)
-                if not had_record and not had_tombstone and not isinstance(reply, Awaited):
+                if not had_record and not had_tombstone and not isinstance(reply, PushWait):
                     self._count("push remembered for a reader", reply.status is TxnStatus.PUSHED)
                     self._count("push left a tombstone", txn_state.outcome(attempt) is not None)
                     self._count("push found no record, under the low water", request.meta.first_ts <= txn_state.low)
@@ -341,7 +341,7 @@ class Hooks:
             def wrapped(*args: Any) -> Any:
                 reply = original(*args)
                 self._count("PENDING record pushed by a reader", isinstance(reply, RecordReply) and reply.status is TxnStatus.PUSHED)
-                self._count("PENDING record waited for", isinstance(reply, Awaited))
+                self._count("PENDING record waited for", isinstance(reply, PushWait))
                 self._count("PENDING record aborted by a push", isinstance(reply, EndTxnCommand))
                 return reply
 

@@ -26,7 +26,7 @@ from dsdb.storage.keys import Span, point_span
 from dsdb.storage.mvcc import IntentsFoundError
 from dsdb.storage.timestamp import Timestamp, after
 from dsdb.store import StoreConfig
-from dsdb.store.evaluation.evaluate import IntentsMet
+from dsdb.store.evaluation.evaluate import IntentConflict
 from dsdb.store.shared.messages import PushResult
 from dsdb.store.state.txn_records import TxnRecord
 
@@ -590,7 +590,7 @@ def test_whose_time_is_over_when_it_meets_an_intent_again_is_told_of_the_intent(
         clearing, replica = store._serving._clearer, store._replicas[LEFT]
         intent = mvcc.get_intent(store._context.engine, A)
         assert intent is not None
-        met = IntentsMet([(A, intent)], desk.now(), is_write=True)
+        met = IntentConflict([(A, intent)], desk.now(), is_write=True)
         with pytest.raises(KvError) as caught:
             await clearing.clear(replica, met, Pusher(desk.now()), store._context.clock.now() - 1)
         assert caught.value.detail == IntentInTheWay(A)

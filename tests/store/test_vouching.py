@@ -19,7 +19,7 @@ from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store import Store
 from dsdb.store.concurrency.latches import Latch
-from dsdb.store.evaluation.evaluate import Blocked, IntentsMet
+from dsdb.store.evaluation.evaluate import Blocked, IntentConflict
 
 SPAN = Span(A, C + b"\x00")
 
@@ -145,7 +145,7 @@ def test_latches_of_an_earlier_lease_are_in_no_readers_way() -> None:
     simulate(3, body)
 
 
-@pytest.mark.parametrize("error", [IntentsMet([], MIN_TIMESTAMP, is_write=False), Blocked(Latch((), (), ()))])
+@pytest.mark.parametrize("error", [IntentConflict([], MIN_TIMESTAMP, is_write=False), Blocked(Latch((), (), ()))])
 def test_what_sends_an_evaluation_back_never_leaves_the_store(error: Exception) -> None:
     async def body(cluster: Cluster) -> None:
         store = await cluster.wait_leaseholder(LEFT)

@@ -1,4 +1,4 @@
-"""Finds what the backups of a cluster have of a moment: roles, settings, and the backups of each database.
+"""Reads the contents of a cluster's backups at a point in time: roles, settings, and the backups of each database.
 
 Invariants:
 - The backups of a database count only as far as a manifest of the cluster names them.  A run that failed may have left later ones.
@@ -8,7 +8,7 @@ The functions that read files block, so call them in a worker thread.
 
 from collections.abc import Sequence
 
-from dsdb.backup.chain import Link, place_of, read_chain
+from dsdb.backup.chain import Link, link_index_at, read_chain
 from dsdb.backup.manifest import MANIFEST, Manifest, SavedCluster, SavedDatabase, time_text
 from dsdb.sql.errors import DataCorruptedError, InvalidCatalogNameError, InvalidParameterError
 from dsdb.storage.timestamp import Timestamp
@@ -23,7 +23,7 @@ def cluster_of(saved: Manifest) -> SavedCluster:
 
 def cluster_at(chain: Sequence[Link], moment: Timestamp) -> SavedCluster:
     """Return the databases, roles, settings and duties of a moment.  Raises InvalidParameterError if it cannot be restored."""
-    place = place_of(chain, moment)
+    place = link_index_at(chain, moment)
     following = cluster_of(chain[place].saved)
     databases = tuple([each for each in following.databases if each.begin <= moment <= each.end])
     if chain[place].saved.timestamp == moment:
@@ -38,7 +38,7 @@ def cluster_at(chain: Sequence[Link], moment: Timestamp) -> SavedCluster:
 
 def outdated_duties(chain: Sequence[Link], moment: Timestamp) -> str | None:
     """Return a warning if the duties have changed between the two backups around a moment, and the later one does not tell when."""
-    place = place_of(chain, moment)
+    place = link_index_at(chain, moment)
     earlier, following = chain[place - 1].saved, chain[place].saved
     is_exact = following.timestamp == moment or cluster_of(following).duties_versions is not None
     if is_exact or cluster_of(earlier).duties == cluster_of(following).duties:

@@ -1,4 +1,4 @@
-"""Saves and restores what a cluster does beside holding data: schedules of backups, changefeeds, and rules for ranges and placement.
+"""Saves and restores backup schedules, changefeeds, and rules for ranges and placement.  The manifest calls them *duties*.
 
 Invariants:
 - Schedules and changefeeds come back paused and without their progress, because the old cluster may still write to their places.
@@ -11,8 +11,8 @@ from contextlib import aclosing
 
 import msgspec
 
+from dsdb.backup.descriptor_rewrite import warning
 from dsdb.backup.manifest import SavedDuties
-from dsdb.backup.placing import warning
 from dsdb.backup.restoring import Restore
 from dsdb.sql.admin.destinations import normal_directory
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
@@ -45,8 +45,8 @@ async def read_duties(txn: Transaction, *, keeps_secrets: bool) -> SavedDuties:
     saved = {place: place if keeps_secrets else without_passwords(place) for place in places}
     rules = await txn.scan(prefix_span(_RULES), limit=RULES_MAX)
     return SavedDuties(
-        schedules=tuple([_unused_schedule(each, saved[each.place]) for each in schedules]),
-        feeds=tuple([_unused_feed(each, saved[each.place]) for each in feeds]),
+        schedules=tuple([_schedule_without_progress(each, saved[each.place]) for each in schedules]),
+        feeds=tuple([_feed_without_progress(each, saved[each.place]) for each in feeds]),
         rules={decode_id(key, len(_RULES))[0]: msgspec.msgpack.decode(value, type=StoredSettings) for key, value in rules},
         hidden_places=tuple(sorted({shown for place, shown in saved.items() if shown != place})),
     )
@@ -58,7 +58,7 @@ async def duties_between(
     """Return the duties after each change in some time, the oldest first.  Raises InvalidParameterError if its versions are gone."""
     moments: set[Timestamp] = set()
     for prefix in (system_key("schedule"), system_key("changefeed"), _RULES):
-        # Most versions are signs of life.  For each key, keep only the oldest of a run of versions with one definition.
+        # Most versions are heartbeats.  For each key, keep only the oldest of a run of versions with one definition.
         runs: list[tuple[bytes, object, Timestamp]] = []
         async with aclosing(begin().changes(prefix_span(prefix), since, until, with_base=True)) as pieces:  # type: ignore[type-var]
             async for piece in pieces:
@@ -77,19 +77,19 @@ def _definition(prefix: bytes, stored: bytes) -> object:
         return stored
     if prefix == system_key("schedule"):
         schedule = msgspec.msgpack.decode(stored, type=BackupSchedule)
-        return _unused_schedule(schedule, schedule.place)
+        return _schedule_without_progress(schedule, schedule.place)
     feed = msgspec.msgpack.decode(stored, type=ChangeFeed)
-    return _unused_feed(feed, feed.place)
+    return _feed_without_progress(feed, feed.place)
 
 
-def _unused_schedule(old: BackupSchedule, place: str) -> BackupSchedule:
+def _schedule_without_progress(old: BackupSchedule, place: str) -> BackupSchedule:
     """RESUME chooses its next time.  Without a folder, it begins with a full backup: only the old cluster can add to the last one."""
     return BackupSchedule(
         old.name, old.owner_id, old.subject, old.database, place, old.recurring, old.full, due_ms=0, is_paused=True, key_file=old.key_file
     )
 
 
-def _unused_feed(old: ChangeFeed, place: str) -> ChangeFeed:
+def _feed_without_progress(old: ChangeFeed, place: str) -> ChangeFeed:
     paused = _replace(old, place=place, state=FeedState.PAUSED, node_id=0, beat=MIN_TIMESTAMP, why="")
     return _replace(paused, resolved=MIN_TIMESTAMP, start=MIN_TIMESTAMP, progress=None, rows=0)
 

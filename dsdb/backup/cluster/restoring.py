@@ -17,9 +17,9 @@ import msgspec
 from dsdb.backup.chain import Link
 from dsdb.backup.cluster.contents import cluster_at, outdated_duties, read_database
 from dsdb.backup.cluster.duties import DutiesRestore
+from dsdb.backup.descriptor_rewrite import warning
+from dsdb.backup.internal_session import InternalSession
 from dsdb.backup.jobs import running
-from dsdb.backup.own_session import OwnSession
-from dsdb.backup.placing import warning
 from dsdb.backup.restoring import MARK, Contents, Restore, is_empty
 from dsdb.backup.threads import in_thread
 from dsdb.sql.catalog.catalog import Catalog
@@ -81,7 +81,7 @@ class ClusterRestore:
             self.notices.append(warning(outdated))
         for restore, contents in self._databases:
             # A view reads with the rights of its owner, who exists only now.
-            await restore.refresh(OwnSession(self._execution, restore.database), contents)
+            await restore.refresh(InternalSession(self._execution, restore.database), contents)
             self.notices += restore.notices
         return restores
 

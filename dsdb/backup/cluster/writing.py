@@ -25,7 +25,7 @@ from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.manifest import MANIFEST, OF_DATABASE, UNFINISHED, Manifest, SavedCluster, SavedDatabase, time_text, write_manifest
 from dsdb.backup.restoring import MARK
 from dsdb.backup.threads import in_thread
-from dsdb.backup.writing import Backup, Whole, other_cluster
+from dsdb.backup.writing import Backup, ParentBackup, other_cluster
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY, decode_settings
@@ -61,7 +61,7 @@ class ClusterBackup(Backup):
         txn = await self._protected(timestamp)
         catalog = await load_catalog(txn)
         planned = await self._planned(catalog, txn, timestamp, ())
-        await in_thread(_tidy_others, self._root, cluster_of(planned).databases)
+        await in_thread(_remove_stale_files, self._root, cluster_of(planned).databases)
         return await self._write_all(planned, catalog, self._root, ())
 
     async def add_to(self, chain: Sequence[Link], until: Timestamp) -> Manifest:
@@ -110,7 +110,7 @@ class ClusterBackup(Backup):
         )
 
     async def _with_history(self, planned: Manifest, catalog: Catalog, known: Sequence[SavedDatabase]) -> Manifest:
-        """Add what became of databases, roles, settings and duties.  catalog: of the last backup.  Raises InvalidParameterError."""
+        """Add the history of databases, roles, settings and duties.  catalog: of the last backup.  Raises InvalidParameterError."""
         since, until = planned.since, planned.timestamp
         commits = await catalog_commits(("role", "database"), catalog, self._services.begin(), since, until)
         ended: list[SavedDatabase] = []
@@ -143,13 +143,15 @@ class ClusterBackup(Backup):
                 job.total = self._expected_rows([table for each in cluster.databases for table in catalog.tables(each.database_id)])
             self.databases, written = [], list[SavedDatabase]()
             for database in cluster.databases:
-                written += await self._write_or_mark(database, ends.get(database.directory), planned.timestamp, Whole(job, catalog))
+                written += await self._write_or_mark(database, ends.get(database.directory), planned.timestamp, ParentBackup(job, catalog))
             saved = _replace(planned, cluster=_replace(cluster, databases=tuple(written)))
             await in_thread(write_manifest, folder, MANIFEST, saved)
             await in_thread(folder.tidy, UNFINISHED)
             return saved
 
-    async def _write_or_mark(self, database: SavedDatabase, last: Timestamp | None, until: Timestamp, whole: Whole) -> list[SavedDatabase]:
+    async def _write_or_mark(
+        self, database: SavedDatabase, last: Timestamp | None, until: Timestamp, whole: ParentBackup
+    ) -> list[SavedDatabase]:
         """Write a database, and return its entries in the manifest.  last: its timestamp in the last backup; until: that of this one."""
         try:
             await self._write_database(database, until, whole)
@@ -164,7 +166,7 @@ class ClusterBackup(Backup):
         await self._write_database(present, until, whole)
         return [_replace(lost, end=just_before(until)), present]
 
-    async def _write_database(self, database: SavedDatabase, until: Timestamp, whole: Whole) -> None:
+    async def _write_database(self, database: SavedDatabase, until: Timestamp, whole: ParentBackup) -> None:
         """Make the backups that a database's directory lacks.  Raises InvalidParameterError if their versions are gone, SqlErrors."""
         folder = self._root.inner(database.directory)
         statement = _replace(self._statement, database=database.name, is_cluster=False)
@@ -190,7 +192,7 @@ def _continued(known: Sequence[SavedDatabase], catalog: Catalog, timestamp: Time
     ]
 
 
-def _tidy_others(folder: BackupFolder, databases: Sequence[SavedDatabase]) -> None:
+def _remove_stale_files(folder: BackupFolder, databases: Sequence[SavedDatabase]) -> None:
     """Remove the files that an unfinished backup of another timestamp has left.  Raises DatabaseError."""
     wanted = {each.directory for each in databases}
     for name in folder.sizes():

@@ -18,7 +18,7 @@ import msgspec
 
 from dsdb.cli.migrate.relations import Relation, relations_of
 from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
-from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, STATE_SETTING, Course
+from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, STATE_SETTING, MigrationState
 from dsdb.sql.text.names import quoted_name, quoted_text
 
 COMPARISON_SETTING = f"{OWN_NAME}.comparison"
@@ -29,7 +29,7 @@ _LOCK_NOT_AVAILABLE = "55P03"
 T = TypeVar("T")
 
 
-class State(Course, frozen=True, kw_only=True):
+class State(MigrationState, frozen=True, kw_only=True):
     """What a migration remembers."""
 
     is_decided: bool = False

@@ -3,25 +3,26 @@
     rounds since `resolved` (`rounds`) ─▶ sink ─ has everything ─▶ `resolved` is stored ─▶ pause ─▶ next step
 
 Invariants:
-- At least once, never a gap: a step that fails is continued after the last piece that the sink has confirmed (`pieces`).
+- At least once, never a gap: a step that fails is continued after the last piece that the sink has confirmed.
 - A failure of the sink or of the cluster only delays the feed.  It ends as `failed` if a repetition cannot help.  The row says why.
 """
 
 import itertools
 import logging
 import math
+from collections.abc import Iterator
 from contextlib import aclosing
 
 import trio
 
-from dsdb.jobs.change_feeds.pieces import Cutter
-from dsdb.jobs.change_feeds.rounds import RefusedError, Rows, SinkError, Step, first_step, next_step
+from dsdb.jobs.change_feeds.rounds import FeedStep, RefusedError, Rows, SinkError, first_step, next_step
 from dsdb.jobs.change_feeds.sinks import Sink, sink_of
 from dsdb.jobs.runner import WHY_CHARS_MAX
 from dsdb.sql.admin.destinations import feeds_beside
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedProgress, FeedState
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.errors import InvalidParameterError, SqlError, UndefinedTableError
+from dsdb.sql.history.table_changes import ChangedRows
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.session.context.services import Services
@@ -36,6 +37,42 @@ CLOSE_S = 2.0
 _TOO_OLD = "The feed fell further behind than the cluster setting version_hold allows: create another one into an empty place."
 
 
+class PieceCutter:
+    """Cuts the rows of a round into pieces, after each of which a changefeed writes a checkpoint.
+
+    Invariants:
+    - All changes of a row are in one piece, so a feed continues at a key.
+    - The cuts depend only on the rows, not on the batches in which they arrive.  So a repeated piece replaces its files with the same rows.
+
+    rows_min: size of each piece but the last.
+    """
+
+    def __init__(self, rows_min: int) -> None:
+        self._rows_min = rows_min
+        self._count = 0
+        """Rows of the current piece."""
+
+    def cut(self, rows: ChangedRows) -> Iterator[ChangedRows | bytes]:
+        """Yield the next rows, and between two pieces the first key of the later one."""
+        begin, end = 0, rows.batch.num_rows
+        while rows.key_at is not None and (at := begin + max(self._rows_min - self._count, 0)) < end:
+            while 0 < at < end and rows.key_at(at) == rows.key_at(at - 1):
+                at += 1
+            if at == end:
+                break
+            if at > begin:
+                yield _part(rows, begin, at)
+            yield rows.key_at(at)
+            begin, self._count = at, 0
+        self._count += end - begin
+        if begin < end:
+            yield _part(rows, begin, end)
+
+
+def _part(rows: ChangedRows, begin: int, end: int) -> ChangedRows:
+    return ChangedRows(rows.batch[begin:end], None if rows.row_ids is None else rows.row_ids[begin:end])
+
+
 class FeedRun:
     """One run of a changefeed."""
 
@@ -43,7 +80,7 @@ class FeedRun:
         self._claim = claim
         self._services = services
         self._resolved = claim.row.resolved
-        """The sink has everything up to here.  The row follows, with the next sign of life at the latest."""
+        """The sink has everything up to here.  The row follows, with the next heartbeat at the latest."""
         self._progress = claim.row.progress
         """The sink also has the next step up to here."""
         self._rows = claim.row.rows
@@ -109,7 +146,7 @@ class FeedRun:
         begun = self._progress if self._progress is not None and self._progress.now == start else FeedProgress(start)
         return await self._deliver(await first_step(self._services, self._claim.row.table_id, start), begun)
 
-    async def _deliver(self, step: Step, begun: FeedProgress) -> bool:
+    async def _deliver(self, step: FeedStep, begun: FeedProgress) -> bool:
         """Send what the sink lacks of a step.  Return whether more is known to follow."""
         feed = self._claim.row
         sink = self._sink = self._sink or sink_of(feed, is_shared=bool(await feeds_beside(feed, self._services.begin())))
@@ -128,7 +165,7 @@ class FeedRun:
         return step.is_behind
 
     async def _send_part(self, sink: Sink, rows: Rows, begun: FeedProgress) -> None:
-        cutter = Cutter(sink.piece_rows)
+        cutter = PieceCutter(sink.piece_rows)
         async with aclosing(rows(begun.key)) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 for piece in cutter.cut(batch):

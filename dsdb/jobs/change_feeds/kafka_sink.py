@@ -12,14 +12,15 @@ Invariants:
 import contextlib
 import time
 from collections.abc import Iterator
+from typing import Any
 
 import msgspec
 
 from dsdb.jobs.change_feeds.json_rows import json_rows, too_large
-from dsdb.jobs.change_feeds.kafka_client import InvalidMessageError, KafkaClient, LargeMessageError
-from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round
-from dsdb.sql.admin.destinations import kafka_place
+from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
+from dsdb.sql.admin.destinations import KafkaPlace, check_kafka_client, kafka_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
+from dsdb.sql.errors import SqlError
 from dsdb.sql.history.table_changes import ChangedRows, ChangeKind
 
 QUIET_S = 10.0
@@ -29,6 +30,148 @@ RESOLVED_KEY = b'"resolved"'
 MESSAGE_OVERHEAD_BYTES = 100
 """More than Kafka's client adds to the key and value of a message, when it compares them with message.max.bytes."""
 _REMEDY = "Raise the topic's max.message.bytes and the URL's message.max.bytes to the same size"
+SILENT_S = 10.0
+"""Time in which the brokers must take at least one message."""
+METADATA_S = 5.0
+"""Time limit for the list of partitions."""
+STEP_S = 0.2
+MESSAGE_BYTES = 1_000_000
+"""The library's default for message.max.bytes."""
+_SETTINGS = {
+    "acks": "all",
+    "enable.idempotence": True,
+    "enable.gapless.guarantee": True,
+    # Java's rule, so that other programs find the partition of a key.
+    "partitioner": "murmur2_random",
+    "linger.ms": 5,
+    "queue.buffering.max.kbytes": 64 << 10,
+    # Failures reach the feed, which logs them.
+    "log_level": 0,
+}
+
+
+class LargeMessageError(SinkError):
+    """A message is larger than the client or the topic allows."""
+
+
+class InvalidMessageError(SinkError):
+    """A broker has refused a message as invalid, as a compacted topic does one without a key."""
+
+
+class KafkaClient:
+    """Sends messages to a Kafka topic, over the library `confluent_kafka`.  All methods block.  After an error it must be closed.
+
+    Invariants:
+    - `flush` returns when all in-sync replicas have every message.
+    - The messages of a partition arrive in their order.  After one that fails, none follows.
+    """
+
+    def __init__(self, place: KafkaPlace) -> None:
+        """Raises SinkError if the library is missing or refuses the settings."""
+        try:
+            check_kafka_client()
+        except SqlError as error:
+            raise SinkError(f"{error}.  {error.hint}") from error
+        from confluent_kafka import KafkaException, Producer
+
+        self._topic = place.topic
+        self._failure: SinkError | None = None
+        """Why a message was not delivered."""
+        self._trouble = "the brokers do not answer"
+        """The last problem with a broker."""
+        self._is_cut_off = False
+        """Whether no broker could be reached since the last message that arrived."""
+        try:
+            self._producer = Producer(_SETTINGS | place.settings | {"error_cb": self._report})
+        except KafkaException as error:
+            raise RefusedError(f"Kafka's client refuses the options of the URL: {_text(error.args[0])}") from error
+        self.message_bytes_max = int(place.settings.get("message.max.bytes", MESSAGE_BYTES))
+
+    def send(self, value: bytes | None, key: bytes | None = None, partition: int = -1) -> None:
+        """Send a message in the background; by default, to the partition that the key chooses.  Raises SinkError."""
+        from confluent_kafka import KafkaException
+
+        while True:
+            try:
+                self._producer.produce(self._topic, value, key, partition, on_delivery=self._delivered)
+            except BufferError:
+                # The library holds as much as it may.
+                self._wait(len(self._producer) // 2)
+                continue
+            except KafkaException as error:
+                # After a broker has refused a message, the library refuses all later ones.  Its report names the cause.
+                self._producer.poll(0)
+                raise self._failure or _error_of(error.args[0]) from error
+            self._producer.poll(0)
+            return
+
+    def flush(self) -> None:
+        """Wait until the brokers have every message.  Raises SinkError."""
+        self._wait(0)
+
+    def partitions(self) -> list[int]:
+        """Return the topic's partitions.  Raises SinkError."""
+        from confluent_kafka import KafkaException
+
+        try:
+            found = self._producer.list_topics(self._topic, METADATA_S).topics[self._topic]
+        except KafkaException as error:
+            raise SinkError(f"{_text(error.args[0])}: {self._trouble}") from error
+        if found.error is not None:
+            raise SinkError(_text(found.error))
+        return sorted(found.partitions)
+
+    def close(self) -> None:
+        """Forget messages that have not been sent."""
+        self._producer.purge()
+        self._producer.flush(STEP_S)
+
+    def _wait(self, left_max: int) -> None:
+        """Wait until at most so many messages are left."""
+        left, since = len(self._producer), time.monotonic()
+        while self._failure is None and left > left_max:
+            now_left = self._producer.flush(STEP_S)
+            if now_left < left:
+                left, since = now_left, time.monotonic()
+            elif self._is_cut_off or time.monotonic() - since > SILENT_S:
+                self._failure = SinkError(self._trouble)
+        if self._failure is not None:
+            raise self._failure
+
+    def _delivered(self, error: Any, message: Any) -> None:
+        if error is None:
+            self._is_cut_off = False
+        elif self._failure is None or (type(self._failure) is SinkError and type(_error_of(error)) is not SinkError):
+            # The library also reports the messages that it drops because of the one that failed, and may report them first.
+            self._failure = _error_of(error)
+
+    def _report(self, error: Any) -> None:
+        from confluent_kafka import KafkaError
+
+        if error.code() == KafkaError._ALL_BROKERS_DOWN:
+            self._is_cut_off = True
+        else:
+            self._trouble = _text(error)
+            if error.fatal():
+                self._delivered(error, None)
+
+
+def _error_of(error: Any) -> SinkError:
+    """Return the exception for an error of the library, which may be a fatal one that quotes a broker's."""
+    from confluent_kafka import KafkaError
+
+    for kind, codes in (
+        (LargeMessageError, (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE)),
+        (InvalidMessageError, (KafkaError.INVALID_RECORD, KafkaError.INVALID_MSG)),
+    ):
+        if any(error.code() == code or _text(KafkaError(code)) in _text(error) for code in codes):
+            return kind(_text(error))
+    return SinkError(_text(error))
+
+
+def _text(error: Any) -> str:
+    text: str = error.str()
+    return text
 
 
 class KafkaSink:

@@ -60,7 +60,7 @@ NO_ROUND = Round("", (), (), pa.schema([]), MIN_TIMESTAMP)
 """Before the first round."""
 
 
-class Step(NamedTuple):
+class FeedStep(NamedTuple):
     """Rounds after which the sink has everything up to `until`.  is_behind: more is known to follow."""
 
     rounds: Sequence[Round]
@@ -68,14 +68,14 @@ class Step(NamedTuple):
     is_behind: bool
 
 
-async def first_step(services: Services, table_id: int, start: Timestamp) -> Step:
+async def first_step(services: Services, table_id: int, start: Timestamp) -> FeedStep:
     """Return the rows that a feed begins with.  Raises InvalidParameterError if they are no longer kept, PortError."""
     table = await read_table(services.begin(read_ts=start), table_id)
     # A start that version 0.1.0 did not store is a guess, and may lie just before the table was created.
-    return Step([] if table is None else [_all_rows(services, table, start, ChangeKind.INSERT)], start, is_behind=True)
+    return FeedStep([] if table is None else [_all_rows(services, table, start, ChangeKind.INSERT)], start, is_behind=True)
 
 
-async def next_step(services: Services, table_id: int, resolved: Timestamp, now: Timestamp) -> Step:
+async def next_step(services: Services, table_id: int, resolved: Timestamp, now: Timestamp) -> FeedStep:
     """Return what follows a resolved timestamp.
 
     Raises UndefinedTableError after the last change of a dropped table, InvalidParameterError if versions are no longer kept, PortError.
@@ -86,31 +86,31 @@ async def next_step(services: Services, table_id: int, resolved: Timestamp, now:
         if old is not None and new is not None and _shape(old) == _shape(new):
             old = new
         elif before(ts) > resolved:
-            return Step([] if old is None else [_changes(services, old, resolved, before(ts))], before(ts), is_behind=True)
+            return FeedStep([] if old is None else [_changes(services, old, resolved, before(ts))], before(ts), is_behind=True)
         elif new is None:
             raise UndefinedTableError("its table was dropped")
         elif ts == now:
-            return Step([], resolved, is_behind=True)
+            return FeedStep([], resolved, is_behind=True)
         else:
             return _step_across(services, old, new, ts)
     if old is None:
         raise UndefinedTableError("its table was dropped")
-    return Step([_changes(services, old, resolved, now)], now, is_behind=False)
+    return FeedStep([_changes(services, old, resolved, now)], now, is_behind=False)
 
 
-def _step_across(services: Services, old: TableDescriptor | None, new: TableDescriptor, ts: Timestamp) -> Step:
+def _step_across(services: Services, old: TableDescriptor | None, new: TableDescriptor, ts: Timestamp) -> FeedStep:
     """Return the rounds that replace the rows of one version of a table by those of the next, which began at a timestamp."""
     # The new rows have a later timestamp than the deletions, for receivers that order rows by it.
     until = Timestamp(ts + 1)
     if old is not None and _key_shape(old) == _key_shape(new) and not new.has_hidden_key(new.primary):
         changed, updated = _changes(services, new, before(ts), until), _all_rows(services, new, until, ChangeKind.UPDATE)
-        return Step([updated._replace(rows=[*changed.rows, *updated.rows])], until, is_behind=True)
+        return FeedStep([updated._replace(rows=[*changed.rows, *updated.rows])], until, is_behind=True)
     rounds = [_all_rows(services, new, until, ChangeKind.INSERT)]
     if old is not None:
         changes = TableChanges(old)
         deleted = partial(changes.all_rows, services.begin, services.runner, before(ts), kind=ChangeKind.DELETE, changed_at=ts)
         rounds.insert(0, _round(changes, ts, deleted)._replace(is_resolved=False))
-    return Step(rounds, until, is_behind=True)
+    return FeedStep(rounds, until, is_behind=True)
 
 
 def _shape(table: TableDescriptor) -> tuple[object, ...]:

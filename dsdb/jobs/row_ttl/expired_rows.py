@@ -41,7 +41,7 @@ STARTS_MAX = 10
 """Times that a run begins, if the table changes meanwhile."""
 
 
-class _Target(NamedTuple):
+class _TtlTable(NamedTuple):
     """All that the statements say of a table.  key: its columns; has_hidden_key: they include one that users cannot name."""
 
     database: str
@@ -65,7 +65,7 @@ class _TableChangedError(Exception):
     """The statements no longer mean the table, or its TTL has changed."""
 
 
-def _target_of(catalog: Catalog | None, table_id: int) -> _Target | None:
+def _target_of(catalog: Catalog | None, table_id: int) -> _TtlTable | None:
     """Describe a table; None if no rows are to be deleted from it."""
     table = None if catalog is None else catalog.table_by_id(table_id)
     if catalog is None or table is None or table.ttl is None or table.ttl.is_paused:
@@ -75,7 +75,7 @@ def _target_of(catalog: Catalog | None, table_id: int) -> _Target | None:
         return None
     name, columns = quoted_name(table.name), [table.column_by_id(part.column_id) for part in table.primary.columns]
     schema = catalog.schema_by_id(table.schema_id)
-    return _Target(
+    return _TtlTable(
         database=database.name,
         owner=owner.name,
         name=f"{PUBLIC_SCHEMA if schema is None else quoted_name(schema.name)}.{name}",
@@ -103,7 +103,7 @@ class ExpiredRows:
             target = _target_of(self._services.catalogs.newest, self._table_id)
             if target is None:
                 return ""
-            walk = _Walk(self._table_id, target, self._services, self._executor, self._count)
+            walk = _DeletePass(self._table_id, target, self._services, self._executor, self._count)
             try:
                 return await walk.run()
             except _TableChangedError:
@@ -117,11 +117,11 @@ class ExpiredRows:
         return why
 
 
-class _Walk:
+class _DeletePass:
     """One pass over a table, in a session of its own."""
 
     def __init__(
-        self, table_id: int, target: _Target, services: Services, executor: StatementExecutor, count: Callable[[int], None]
+        self, table_id: int, target: _TtlTable, services: Services, executor: StatementExecutor, count: Callable[[int], None]
     ) -> None:
         self._table_id = table_id
         self._target = target

@@ -1,8 +1,7 @@
 """Subscriptions: copy the published tables of a PostgreSQL, or of another dsdb, and then apply its changes.
 
     `jobs` ─▶ `subscription_run` ─┬─ `first_copy` ─┬─▶ `target`: transactions that store rows together with the position
-                                  ├─ `applier` ────┘
-                                  └─ `lag`: what the views show
+                                  └─ `applier` ────┘
 
 Not here: their statements (`dsdb.sql.admin.subscription_commands`), and their rows (`dsdb.sql.catalog.jobs.subscriptions`).
 """

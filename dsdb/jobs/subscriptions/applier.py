@@ -17,7 +17,7 @@ import msgspec
 import trio
 
 from dsdb.jobs.subscriptions.relations import Relations, UnknownTableError
-from dsdb.jobs.subscriptions.target import Target
+from dsdb.jobs.subscriptions.target import SubscriberSession
 from dsdb.postgres_client import pgoutput
 from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable
 from dsdb.sql.errors import ProtocolViolationError, SerializationError, SqlError
@@ -41,8 +41,8 @@ _PASSING = ("08", "3D", "40", "53", "55P03", "57", "58")
 """Beginnings of the SQLSTATEs that say nothing about the changes."""
 
 
-def is_passing(error: SqlError) -> bool:
-    """Tell whether a failure may end without anybody's help."""
+def is_transient(error: SqlError) -> bool:
+    """Tell whether a failure may end without an operator's action."""
     return isinstance(error, SourceError) or error.sqlstate.startswith(_PASSING)
 
 
@@ -85,7 +85,7 @@ class Applier:
     def __init__(
         self,
         stream: Stream,
-        target: Target,
+        target: SubscriberSession,
         tables: Sequence[SubscribedTable],
         now_us: Callable[[], int],
         computed: Callable[[pgoutput.Relation], Awaitable[Collection[str]]] | None = None,
@@ -123,7 +123,7 @@ class Applier:
         raise SourceError("the publisher has ended the stream")
 
     async def confirm(self, *, wants_reply: bool = False) -> None:
-        """Tell the source the position.  It also needs this as a sign of life.  Raises SourceError."""
+        """Tell the source the position.  It also needs this as a heartbeat.  Raises SourceError."""
         await self._stream.write(
             pgoutput.status_update(self.received_lsn, self._target.origin.lsn, self._now_us(), wants_reply=wants_reply)
         )
@@ -206,7 +206,7 @@ class Applier:
             if txn.end_lsn:
                 await self._commit([txn], txn.end_lsn)
         except SqlError as error:
-            raise self._blamed(error, txn) from None
+            raise self._with_culprit(error, txn) from None
 
     async def _commit_waiting(self) -> None:
         waiting, self._waiting, self._waiting_bytes = self._waiting, [], 0
@@ -225,10 +225,10 @@ class Applier:
                 await self._target.run("ROLLBACK")
                 if isinstance(error, SerializationError) and left:
                     continue
-                if is_passing(error) or not txns:
+                if is_transient(error) or not txns:
                     raise
                 if len(txns) == 1:
-                    raise self._blamed(error, txns[0]) from None
+                    raise self._with_culprit(error, txns[0]) from None
                 break
         half = len(txns) // 2
         await self._apply(txns[:half], txns[half - 1].end_lsn)
@@ -251,9 +251,9 @@ class Applier:
         self.applied_us = txns[-1].committed_us if txns else self.applied_us
         await self.confirm()
 
-    def _blamed(self, error: SqlError, txn: _Transaction) -> SqlError:
+    def _with_culprit(self, error: SqlError, txn: _Transaction) -> SqlError:
         """Add to an error which transaction has caused it, and how to go on."""
-        if not is_passing(error):
+        if not is_transient(error):
             lsn, name = lsn_text(txn.lsn), quoted_name(self._target.subscription.name)
             error.add_context(f"the source's transaction at {lsn}")
             hint = error.hint or "Delete or change the row here that is in the way, or change the table."

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 import pyarrow as pa
 from msgspec.structs import replace
 
-from dsdb.jobs.subscriptions.target import Target, name_in
+from dsdb.jobs.subscriptions.target import SubscriberSession, table_sql_name
 from dsdb.postgres_client.publishers import PostgresPublisher
 from dsdb.protocol.postgres.copy_rows import RowReader
 from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable
@@ -32,7 +32,7 @@ OnRows = Callable[[int, int], None]
 
 
 async def copy_tables(
-    tables: Sequence[SubscribedTable], source: PostgresPublisher, target: Target, on_rows: OnRows
+    tables: Sequence[SubscribedTable], source: PostgresPublisher, target: SubscriberSession, on_rows: OnRows
 ) -> list[SubscribedTable]:
     """Copy some tables over a connection that serves nothing else, and return their new rows.  Raises SqlErrors."""
     row = target.subscription
@@ -59,7 +59,7 @@ async def copy_tables(
 
 
 async def _copy(
-    table: SubscribedTable, found: PublishedTable, source: PostgresPublisher, target: Target, on_rows: OnRows
+    table: SubscribedTable, found: PublishedTable, source: PostgresPublisher, target: SubscriberSession, on_rows: OnRows
 ) -> SubscribedTable:
     on_rows(table.table_id, 0)
     await target.begin()
@@ -73,7 +73,7 @@ async def _copy(
     names = [column for column, *_ in found.columns]
     listed = f" ({', '.join(map(quoted_name, names))})" if names else ""
     stream = _SourceRows(source, names, lambda count: on_rows(table.table_id, count))
-    rows = await target.run(f"COPY {name_in(catalog, described)}{listed} FROM STDIN", stream)
+    rows = await target.run(f"COPY {table_sql_name(catalog, described)}{listed} FROM STDIN", stream)
     table = replace(table, needs_copy=False, rows=rows, columns=found.columns)
     await target.commit(target.origin.lsn, [table])
     return table

@@ -1,4 +1,4 @@
-"""Decides which table gets the changes of one of the source's, and whether it needs them.
+"""Maps the source's tables to local ones, and decides which changes these need.
 
 Invariants:
 - Changes are dropped only if the table's first copy has them, or if they are older than the REFRESH PUBLICATION that left the table out.

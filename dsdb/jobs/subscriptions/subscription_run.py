@@ -6,28 +6,28 @@
 
 Invariants:
 - Every attempt begins at the committed position.  It refuses a slot that has moved past it, because changes would be missing.
-- No failure ends the run, unless `disable_on_error` is set and somebody's help is needed.
+- No failure ends the run, unless `disable_on_error` is set and the failure is not transient.
 """
 
 import itertools
 import logging
 import math
+from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 
 import trio
 from msgspec.structs import replace
 
-from dsdb.jobs.subscriptions.applier import Applier, is_passing
+from dsdb.jobs.subscriptions.applier import Applier, is_transient
 from dsdb.jobs.subscriptions.first_copy import copy_tables
-from dsdb.jobs.subscriptions.lag import Lag
 from dsdb.jobs.subscriptions.relations import UnknownTableError
-from dsdb.jobs.subscriptions.target import Target
+from dsdb.jobs.subscriptions.target import SubscriberSession
 from dsdb.postgres_client.pgoutput import Relation
 from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublishers
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim
-from dsdb.sql.catalog.jobs.migrations import course_of
+from dsdb.sql.catalog.jobs.migrations import migration_state_of
 from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTable, Subscription, put_origin, read_progress
 from dsdb.sql.catalog.node_lease import retried
 from dsdb.sql.catalog.search_path import schema_name
@@ -42,7 +42,7 @@ from dsdb.sql.types.builtin.pg_lsn import lsn_text
 log = logging.getLogger("dsdb.jobs")
 
 REPORT_S = 0.5
-"""Time between two reports, and signs of life for the source."""
+"""Time between two reports, and heartbeats for the source."""
 SAMPLE_S, SAMPLE_WAIT_S = 1.0, 5.0
 """Time between two samples of the source's log, and the time limit for one."""
 SAMPLES_PER_LISTING, UNPUBLISHED_MAX = 5, 100
@@ -50,9 +50,44 @@ SAMPLES_PER_LISTING, UNPUBLISHED_MAX = 5, 100
 RETRY_MIN_S, RETRY_MAX_S = 0.25, 5.0
 """Bounds of the back-off after a failure."""
 COPY_RETRY_MAX_S = 300.0
-"""Its upper bound after a first copy that needs help, because each attempt may read a whole table."""
+"""Its upper bound after a first copy that has failed for good, because each attempt may read a whole table."""
 WHY_CHARS_MAX = 2_000
 _ANEW = "Drop the subscription, empty its tables, and create it again."
+SAMPLES_MAX = 600
+"""Samples that are kept while the position stays behind them.  Without older ones, the commits still tell the lag."""
+
+
+class Lag:
+    """Tells how far a subscription is behind, from samples of the source's log.  The clocks of the two servers need not agree.
+
+    The tables are current as of the last sample that they have reached, or of the last applied commit if that is later.
+    Times are microseconds, by this node's clock unless they are the source's.
+    """
+
+    def __init__(self, current_us: int) -> None:
+        self.current_us = current_us
+        """The tables have all that the source had committed at this time."""
+        self.source_lsn = 0
+        """The end of the source's log in the last sample; 0 if that has failed."""
+        self._samples: deque[tuple[int, int]] = deque(maxlen=SAMPLES_MAX)
+        """Positions that are not yet applied, each with the last time at which the log ended there."""
+        self._ahead_us = 0
+        """By how much this node's clock is ahead of the source's."""
+
+    def sample(self, lsn: int, source_us: int, now_us: int) -> None:
+        """Note where the source's log ended, and what its clock said, at some time."""
+        self.source_lsn, self._ahead_us = lsn, now_us - source_us
+        if self._samples and self._samples[-1][0] == lsn:
+            self._samples.pop()
+        if lsn:
+            self._samples.append((lsn, now_us))
+
+    def reach(self, lsn: int, committed_us: int) -> None:
+        """Note the applied position, and when the source committed the last applied transaction; 0 if that is unknown."""
+        while self._samples and self._samples[0][0] <= lsn:
+            self.current_us = max(self.current_us, self._samples.popleft()[1])
+        if committed_us:
+            self.current_us = max(self.current_us, committed_us + self._ahead_us)
 
 
 class SubscriptionRun:
@@ -61,7 +96,7 @@ class SubscriptionRun:
     def __init__(self, claim: Claim[Subscription], services: Services, executor: StatementExecutor, publishers: PostgresPublishers) -> None:
         self._claim, self._services, self._executor, self._publishers = claim, services, executor, publishers
         self._lag = Lag(claim.row.report.current_us)
-        self._target: Target | None = None
+        self._target: SubscriberSession | None = None
         self._applier: Applier | None = None
         """Of the present attempt, once it has come so far."""
         self._copying: tuple[int, int] | None = None
@@ -93,7 +128,7 @@ class SubscriptionRun:
         async with self._publishers.connect(row.conninfo, row.name) as source:
             found = await self._begin_epoch(row.slot_name, source)
             await self._services.catalogs.renew()
-            async with Target(row, found.origin, self._services, self._executor, self._note_progress).opened() as self._target:
+            async with SubscriberSession(row, found.origin, self._services, self._executor, self._note_progress).opened() as self._target:
                 tables = await self._with_copies(found.tables, self._target)
                 await source.begin_changes(row.slot_name, found.origin.lsn, row.publications)
                 log.info("subscription %s follows its source from %s", row.name, lsn_text(found.origin.lsn))
@@ -131,7 +166,7 @@ class SubscriptionRun:
         is_new = ids.isdisjoint([table.table_id, *above]) and any(each.table_id in ids for each in catalog.family(above[-1]))
         return table if is_new else None
 
-    async def _add_partition(self, relation: Relation, tables: Sequence[SubscribedTable], target: Target) -> bool:
+    async def _add_partition(self, relation: Relation, tables: Sequence[SubscribedTable], target: SubscriberSession) -> bool:
         """Subscribe to a `_new_partition` unless it has rows, and tell whether that was done.  The next attempt copies it."""
         await target.run("ROLLBACK")
         await self._services.catalogs.renew()
@@ -178,7 +213,7 @@ class SubscriptionRun:
             )
         return found
 
-    async def _with_copies(self, tables: list[SubscribedTable], target: Target) -> list[SubscribedTable]:
+    async def _with_copies(self, tables: list[SubscribedTable], target: SubscriberSession) -> list[SubscribedTable]:
         """Copy the tables that need it, and return all."""
         catalog, row = self._services.catalogs.newest, self._claim.row
         wanted = [each for each in tables if each.needs_copy and (catalog is None or catalog.table_by_id(each.table_id) is not None)]
@@ -202,7 +237,7 @@ class SubscriptionRun:
 
     async def _back_off(self, error: SqlError) -> None:
         """Store why an attempt has failed, and wait for the next one."""
-        row, needs_help, was_copying = self._claim.row, not is_passing(error), self._copying is not None
+        row, needs_help, was_copying = self._claim.row, not is_transient(error), self._copying is not None
         self._applier = self._copying = None
         is_enabled = not (needs_help and row.disables_on_error)
         why = _described(error, row, is_enabled=is_enabled)
@@ -236,7 +271,7 @@ class SubscriptionRun:
     async def _look_for_new_tables(self, source: PostgresPublisher) -> None:
         """Note the tables that a migration misses.  Other subscriptions may well want only some tables."""
         row, catalog = self._claim.row, self._services.catalogs.newest
-        course = course_of(None if catalog is None else catalog.database_by_id(row.database_id))
+        course = migration_state_of(None if catalog is None else catalog.database_by_id(row.database_id))
         if course is not None and course.name == row.name:
             with trio.fail_after(SAMPLE_WAIT_S):
                 names = [f"{quoted_name(schema)}.{quoted_name(name)}" for schema, name in await source.unpublished(course.name)]
@@ -279,4 +314,4 @@ def _described(error: SqlError, row: Subscription, *, is_enabled: bool) -> str:
     then = f"It is tried again by itself, and at once after {enable}." if is_enabled else f"Then run {enable}."
     message = error.message if error.message.endswith((".", "?")) else f"{error.message}."
     first = " ".join(filter(None, [message, error.detail]))[:WHY_CHARS_MAX]
-    return " ".join(filter(None, [first, where, error.hint, None if is_passing(error) else then]))
+    return " ".join(filter(None, [first, where, error.hint, None if is_transient(error) else then]))

@@ -39,12 +39,12 @@ class SupersededError(SqlError):
     sqlstate = "57000"
 
 
-def name_in(catalog: Catalog, table: TableDescriptor) -> str:
+def table_sql_name(catalog: Catalog, table: TableDescriptor) -> str:
     """Return the name of a table for statements."""
     return f"{quoted_name(schema_name(catalog, table))}.{quoted_name(table.name)}"
 
 
-class Target:
+class SubscriberSession:
     """Writes the tables of a subscription.  Its methods raise SqlErrors.  on_commit: is called after each commit."""
 
     def __init__(
@@ -64,7 +64,7 @@ class Target:
         self._writer = ChangeWriter()
 
     @asynccontextmanager
-    async def opened(self) -> AsyncIterator["Target"]:
+    async def opened(self) -> AsyncIterator["SubscriberSession"]:
         """Begin the session, and roll back what is open at its end."""
         try:
             await self.run("SET session_replication_role = replica")
@@ -117,11 +117,11 @@ class Target:
         # The source names only the partitions of a partitioned table.
         referring = [each for table in tables.values() for child in catalog.children(table) for each in catalog.family(child.table_id)]
         if all(each.table_id in tables or each.partition_key is not None for each in referring):
-            names = {each.table_id: name_in(catalog, each) for each in (*tables.values(), *referring)}
+            names = {each.table_id: table_sql_name(catalog, each) for each in (*tables.values(), *referring)}
             await self.run(f"TRUNCATE {', '.join(names.values())}{' RESTART IDENTITY' if restarts_identity else ''}")
             return
         for table_id in table_ids:
-            await self.run(f"DELETE FROM {name_in(catalog, tables[table_id])}")
+            await self.run(f"DELETE FROM {table_sql_name(catalog, tables[table_id])}")
 
     async def write(self, changes: Sequence[RowChange]) -> None:
         """Write changes in the open transaction."""

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from dsdb.backup.outcomes import BackupOutcomes
+from dsdb.backup.service import BackupOutcomes
 from dsdb.jobs.runner import Listing
 from dsdb.jobs.slot_watch import WatchedSlot
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState
-from dsdb.sql.catalog.jobs.migrations import standings
+from dsdb.sql.catalog.jobs.migrations import migration_statuses
 from dsdb.sql.catalog.jobs.subscriptions import Progress, SubscriptionState
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.storage.timestamp import to_milliseconds
@@ -115,7 +115,8 @@ def _migrations(parts: "NodeParts") -> Iterator[Metric]:
     stuck = gauge("way_back_stuck", "1 if PostgreSQL does not apply the changes of a database that has moved to dsdb")
     catalog, now_us, watch = parts.services.catalogs.newest, parts.subscriptions.listing.wall_ms * 1000, parts.cleanup.slot_watch
     active = [(slot, retention.now) for slot, is_active, retention in watch.slots if is_active]
-    for found in standings(catalog, parts.subscriptions.progress, active, now_us) if catalog is not None and watch.is_leader() else ():
+    progress = parts.subscriptions.progress
+    for found in migration_statuses(catalog, progress, active, now_us) if catalog is not None and watch.is_leader() else ():
         unfollowed.add_metric([found.database.name], len(found.unfollowed))
         stuck.add_metric([found.database.name], float(found.course.dsdb_leads and found.is_stuck))
     yield from (unfollowed, stuck)

@@ -14,7 +14,7 @@ Invariants:
 - The holders of a key do not conflict, and a key has a queue only while it has a holder.
 - A live holder loses a lock only if the table is full and no attempt has more locks than it.
 - Locks are advisory: correctness never depends on them.  A holder is not even notified when it loses one.
-- A key in a pack (`packed_locks`) gets an ordinary lock as well, before any other attempt is refused it or waits for it.
+- A key in a pack (`PackedLocks`) gets an ordinary lock as well, before any other attempt is refused it or waits for it.
 - Memory is bounded by `locks_max` and `packed_bytes_max`.  The caller limits the waiting claims (`waiting`).
 
 Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease (`requests/lock_request_server`).  Time is an argument.
@@ -545,7 +545,7 @@ class LockTable:
     # ---- Time, lease, splits ----
 
     def heartbeat(self, attempt: AttemptId, now: float) -> None:
-        """Record a sign of life of an attempt."""
+        """Record a heartbeat of an attempt."""
         if attempt in self._heard_at:
             self._heard_at[attempt] = now
 

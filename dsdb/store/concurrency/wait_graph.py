@@ -72,7 +72,7 @@ class WaitGraph:
 
     def __init__(self) -> None:
         self._waits: dict[int, _Wait] = {}
-        """By number.  Those who wait limit their own numbers."""
+        """By number.  Callers limit the number of their waits."""
         self._numbers_of: dict[Party, list[int]] = {}
         self.begun = 0
         """Waits so far, and the number of the latest."""
@@ -87,7 +87,7 @@ class WaitGraph:
         return len(self._waits)
 
     def waiters(self) -> set[Party]:
-        """Return all who wait here."""
+        """Return the parties that wait here."""
         return set(self._numbers_of)
 
     @contextmanager

@@ -31,7 +31,7 @@ from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent
 from dsdb.store.evaluation import block_intents
-from dsdb.store.evaluation.evaluate import IntentsMet, require_written
+from dsdb.store.evaluation.evaluate import IntentConflict, require_written
 from dsdb.store.replica.replica import Replica
 from dsdb.store.state.commands import BlockRows, LayBlockCommand, LayChangesCommand, RollBackBlockCommand
 from dsdb.store.state.provisional_blocks import ProvisionalBlock
@@ -59,7 +59,7 @@ def check_changes(request: LayChangesRequest) -> list[bytes]:
 def lay(
     replica: Replica, request: LayChangesRequest, keys: list[bytes], running: Collection[bytes]
 ) -> Generator[None, None, LayBlockCommand | LayChangesCommand | LayChangesReply]:
-    """Lay a block intent, and yield between the parts of that work.  Raises IntentsMet, KvError.
+    """Lay a block intent, and yield between the parts of that work.  Raises IntentConflict, KvError.
 
     running: attempts that have not ended; the rows that meet their intents are left out.
     """
@@ -97,7 +97,7 @@ class _Lookup:
         self._met: list[tuple[bytes, Intent]] = []
 
     def meet_foreign_blocks(self) -> None:
-        """Check the block intents of other attempts.  Raises IntentsMet.
+        """Check the block intents of other attempts.  Raises IntentConflict.
 
         This comes first, because the latch does not keep them from being resolved: their versions would appear behind the lookup.
         """
@@ -107,10 +107,10 @@ class _Lookup:
                 places = np.arange(end - begin) if other.is_exclusive else provisional.rows_of(other).find(self._keys[begin:end])[0]
                 self._meet(other.first_key, other.intent(), places + begin)
         if self._met:
-            raise IntentsMet(self._met, self._request.block.ts, is_write=True)
+            raise IntentConflict(self._met, self._request.block.ts, is_write=True)
 
     def add(self, begin: int, end: int) -> None:
-        """Look up the versions and single intents of some keys.  The latch keeps them unchanged.  Raises IntentsMet."""
+        """Look up the versions and single intents of some keys.  The latch keeps them unchanged.  Raises IntentConflict."""
         context, keys, ts = self._replica.context, self._keys[begin:end], self._request.block.ts
         if self._replica.has_blocks:
             self._newest[begin:end], self._is_there[begin:end] = newest_in_blocks(context.blocks, keys, ts)
@@ -122,7 +122,7 @@ class _Lookup:
                 if state.intent is not None:
                     self._meet(self._keys[place], state.intent, [place])
         if self._met:
-            raise IntentsMet(self._met, ts, is_write=True)
+            raise IntentConflict(self._met, ts, is_write=True)
 
     def _meet(self, key: bytes, intent: Intent, places: Sequence[int] | Places) -> None:
         if intent.attempt_id == self._attempt or intent.attempt_id in self._running:

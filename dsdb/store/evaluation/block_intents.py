@@ -47,7 +47,7 @@ def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBloc
     if standing is not None:
         # The request was sent twice.
         return LayBlockReply(standing.ts)
-    if not _is_void(replica, span, request.last_key) or replica.locks.has_others_in(meta.attempt, span):
+    if not _is_empty_span(replica, span, request.last_key) or replica.locks.has_others_in(meta.attempt, span):
         return LayBlockReply(None)
     return command_of(replica, request, replica.cache.bound_of_span(span, ts, meta.attempt))
 
@@ -71,7 +71,7 @@ def command_of(replica: Replica, request: LayBlockRequest, bound: Timestamp) -> 
     )
 
 
-def _is_void(replica: Replica, span: Span, last_key: bytes) -> bool:
+def _is_empty_span(replica: Replica, span: Span, last_key: bytes) -> bool:
     context = replica.context
     if replica.machine.provisional.overlapping(span) or context.engine.first(Family.DELTA, span.start, last_key + SUFFIXES_END) is not None:
         return False

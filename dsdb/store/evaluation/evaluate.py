@@ -1,7 +1,7 @@
 """Evaluates reads, refreshes and commits of one range at its leaseholder.  Rule numbers refer to docs/internals/rules.md.
 
 Each function runs without a wait, so it is atomic for all other tasks of the store.  It returns a reply or a command to propose, or it asks
-to be called again: with a fresh timestamp (BumpReply), after a latch (`Blocked`), or after foreign intents are cleared (`IntentsMet`).
+to be called again: with a fresh timestamp (BumpReply), after a latch (`Blocked`), or after foreign intents are cleared (`IntentConflict`).
 
 Not here: commits over many ranges (`dsdb.store.evaluation.intents`).
 
@@ -69,7 +69,7 @@ SLICE_KEYS = 128
 Started: TypeAlias = Reply | Pending[Reply] | None
 """The reply to a request, or to the command that it has proposed; None if it has to wait before that, and has had no effect."""
 Starter: TypeAlias = Callable[[Replica, Any], Started]
-"""Evaluates one type of write without waiting.  Raises IntentsMet, KvError."""
+"""Evaluates one type of write without waiting.  Raises IntentConflict, KvError."""
 
 
 class CommitLookup(msgspec.Struct, frozen=True, gc=False):
@@ -98,7 +98,7 @@ class Blocked(EvaluationBlocked):
         self.latch = latch
 
 
-class IntentsMet(EvaluationBlocked):
+class IntentConflict(EvaluationBlocked):
     """A request at `ts` met foreign intents.  Clear them without holding latches, then evaluate again."""
 
     def __init__(
@@ -116,7 +116,7 @@ class IntentsMet(EvaluationBlocked):
         """The same for block intents that are not exclusive."""
 
 
-class LockMet(KvError):
+class LockConflict(KvError):
     """A write met the lock of another attempt.  Wait for it without holding latches, or pass the error on."""
 
     def __init__(self, key: bytes) -> None:
@@ -127,7 +127,7 @@ class LockMet(KvError):
 
 
 def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
-    """Read keys at `ts` (rules 3 and 4).  Raises Blocked, IntentsMet, KvError."""
+    """Read keys at `ts` (rules 3 and 4).  Raises Blocked, IntentConflict, KvError."""
     if request.any_replica and replica.serves_past_read(ts):
         return _read_past(replica, request, ts)
     replica.require_lease()
@@ -153,7 +153,7 @@ def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
             rows = rows_seen_by(replica, view, Span(min(keys), key_after(max(keys))))
         values = rows.get_many(keys, view)
     except IntentsFoundError as error:
-        raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+        raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
     note = replica.cache.note_key
     for key in keys:
         note(key, ts, request.attempt)
@@ -224,7 +224,7 @@ def check_span_read(replica: Replica, span: Span, ts: Timestamp, *, is_past: boo
 
 
 def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
-    """Read the rows of spans at `ts` up to the limits, and record the parts that were read.  Raises Blocked, IntentsMet, KvError."""
+    """Read the rows of spans at `ts` up to the limits, and record the parts that were read.  Raises Blocked, IntentConflict, KvError."""
     is_past = request.any_replica and replica.serves_past_read(ts)
     config = replica.context.config
     view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
@@ -239,7 +239,7 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
                 replica.machine.provisional.check_span_read(span, view)
             keys, values, size, is_over = _first_rows(replica, span, view, reverse, min(rows_max, rows_left), bytes_left, request.only_keys)
         except IntentsFoundError as error:
-            raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+            raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
         if size > bytes_left and replies:
             break
         done, resume = (span, None) if is_over else _cut_after(span, keys[-1], reverse)
@@ -314,7 +314,7 @@ def recorded_outcome(replica: Replica, request: CommitRequest | TxnMeta) -> Comm
 
 
 def look_up(replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], lookup: CommitLookup) -> CommitLookup:
-    """Add the newest versions of more keys to the lookup of a large commit, under its latches.  Raises IntentsMet, KvError."""
+    """Add the newest versions of more keys to the lookup of a large commit, under its latches.  Raises IntentConflict, KvError."""
     require_current(replica, lookup)
     newest_ts, existing = lookup.newest_ts, lookup.existing
     met = replica.machine.provisional.foreign_at(keys, None)
@@ -326,7 +326,7 @@ def look_up(replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], lo
         if is_there and write.must_be_absent and existing is None:
             existing = write.key
     if met:
-        raise IntentsMet(met, newest_ts, is_write=True)
+        raise IntentConflict(met, newest_ts, is_write=True)
     return CommitLookup(lookup.lease_term, has_versions=True, newest_ts=newest_ts, existing=existing, unchanged_to=lookup.unchanged_to)
 
 
@@ -353,7 +353,7 @@ def evaluate_commit(
     ts: Timestamp,
     lookup: CommitLookup | None = None,
 ) -> CommitCommand | CommitReply | BumpReply:
-    """Evaluate a commit at `ts`, under its latches.  Returns a BumpReply if `ts` is too low.  Raises IntentsMet, KvError."""
+    """Evaluate a commit at `ts`, under its latches.  Returns a BumpReply if `ts` is too low.  Raises IntentConflict, KvError."""
     replica.require_writable()
     replica.require_keys(keys[0], keys[-1])
     recorded = recorded_outcome(replica, request)
@@ -410,16 +410,16 @@ def evaluate_commit(
 
 
 def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes], values: Sequence[bytes | None]) -> None:
-    """Raise LockMet if a write would overtake the holder of a lock (rule 41).  Later locked reads wait for the write's latch."""
+    """Raise LockConflict if a write would overtake the holder of a lock (rule 41).  Later locked reads wait for the write's latch."""
     if len(replica.locks) and (key := replica.locks.first_locked(attempt, keys, values)) is not None:
-        raise LockMet(key)
+        raise LockConflict(key)
 
 
 def bound_of_writes(
     replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], ts: Timestamp, attempt: AttemptId
 ) -> tuple[Timestamp, Timestamp, bytes | None]:
     """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of their keys' newest version, and the first key that
-    exists and must be absent.  Raises IntentsMet.
+    exists and must be absent.  Raises IntentConflict.
     """
     cache = replica.cache
     bound = newest_ts = MIN_TIMESTAMP
@@ -438,7 +438,7 @@ def bound_of_writes(
         if is_there and write.must_be_absent and existing is None:
             existing = key
     if met:
-        raise IntentsMet(met, ts, is_write=True)
+        raise IntentConflict(met, ts, is_write=True)
     return max(bound, newest_ts) if newest_ts >= ts else bound, newest_ts, existing
 
 
@@ -473,13 +473,16 @@ def _refresh(
         if found is not None:
             raise KvError(Conflict(*found))
     if met:
-        raise IntentsMet(met, high, is_write=False)
+        raise IntentConflict(met, high, is_write=False)
     for span in spans:
         replica.cache.note_span(span, high, attempt)
 
 
 def refresh(replica: Replica, request: RefreshRequest) -> None:
-    """Check that spans are unchanged in (low, high], and record them as read at `high` (rule 7).  Raises Blocked, IntentsMet, KvError."""
+    """Check that spans are unchanged in (low, high], and record them as read at `high` (rule 7).
+
+    Raises Blocked, IntentConflict, KvError.
+    """
     for span in request.spans:
         check_span_read(replica, span, request.high)
     searched = zip(request.spans, request.lows or repeat(request.low))

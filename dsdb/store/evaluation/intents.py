@@ -43,7 +43,7 @@ from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after
 from dsdb.storage.versions import KeyState
 from dsdb.store.evaluation.block_changes import own_rows, replaced_rows
-from dsdb.store.evaluation.evaluate import IntentsMet, require_unlocked
+from dsdb.store.evaluation.evaluate import IntentConflict, require_unlocked
 from dsdb.store.replica.replica import Replica
 from dsdb.store.state.commands import (
     EndTxnCommand,
@@ -98,7 +98,7 @@ class Writes(msgspec.Struct, frozen=True, gc=False):
 def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> PrewriteCommand | PrewriteReply:
     """Lay intents on some keys (rule 13).  An intent of the attempt stays, unless this write has a higher sequence (rule 27).
 
-    Raises IntentsMet, KvError.
+    Raises IntentConflict, KvError.
     """
     replica.require_writable()
     keys, sequence = writes.keys, writes.sequence
@@ -137,7 +137,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
         if current.ts >= ts:
             bound = max(bound, current.ts)
     if met:
-        raise IntentsMet(met, ts, is_write=True)
+        raise IntentConflict(met, ts, is_write=True)
     if existing is not None:
         raise _key_exists_error(replica, meta, writes.read_ts, *existing)
     if not missing:
@@ -248,7 +248,7 @@ def check_stage(request: StageRequest) -> None:
 def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCommand | RecordReply | BumpReply:
     """Create a record as STAGING, or raise its timestamp (rules 14 and 15), and lay some of its intents (rule 13).
 
-    If it returns a PrewriteCommand, only these intents are laid, above `ts`, and the reply must be a BumpReply.  Raises IntentsMet,
+    If it returns a PrewriteCommand, only these intents are laid, above `ts`, and the reply must be a BumpReply.  Raises IntentConflict,
     KvError.
     """
     replica.require_writable()
@@ -304,7 +304,7 @@ def _one_range_outcome(replica: Replica, attempt: AttemptId) -> RecordReply | No
     return RecordReply(TxnStatus.ABORTED) if outcome.ts is None else RecordReply(TxnStatus.COMMITTED, outcome.ts)
 
 
-class Awaited(enum.Enum):
+class PushWait(enum.Enum):
     """What a push may wait for before it gets an answer."""
 
     RECORD = enum.auto()
@@ -315,7 +315,7 @@ class Awaited(enum.Enum):
     """The record is PENDING.  A live gateway may keep it so for long."""
 
 
-def push(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -> EndTxnCommand | RecordReply | Awaited:
+def push(replica: Replica, request: PushRequest, patience: frozenset[PushWait]) -> EndTxnCommand | RecordReply | PushWait:
     """Find or decide the state of an attempt (rules 16 and 28).  patience: what the caller still waits for.  Raises KvError."""
     replica.require_writable()
     meta = request.meta
@@ -330,15 +330,15 @@ def push(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -
         if not request.abort and record.ts > request.ts:
             # A record is never staged lower.
             return RecordReply(TxnStatus.PUSHED)
-        return Awaited.OUTCOME if Awaited.OUTCOME in patience else record.reply()
+        return PushWait.OUTCOME if PushWait.OUTCOME in patience else record.reply()
     outcome = _one_range_outcome(replica, meta.attempt) or txn_state.outcome(meta.attempt)
     if outcome is not None:
         return outcome
     if meta.first_ts <= txn_state.low:
         # If the attempt committed, the intent is a late copy; if not, it never will.  It may have committed, so leave no tombstone.
         return RecordReply(TxnStatus.ABORTED)
-    if Awaited.RECORD in patience:
-        return Awaited.RECORD
+    if PushWait.RECORD in patience:
+        return PushWait.RECORD
     if not request.abort:
         txn_state.push(meta.attempt, meta.first_ts, request.ts)
         return RecordReply(TxnStatus.PUSHED)
@@ -347,20 +347,20 @@ def push(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -
     return aborted
 
 
-def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -> EndTxnCommand | RecordReply | Awaited:
+def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[PushWait]) -> EndTxnCommand | RecordReply | PushWait:
     """Push a PENDING attempt above a reader, or abort it if its gateway is silent (rule 30)."""
     meta, context = request.meta, replica.context
     now, txn_state = context.clock.now(), replica.txn_state
     if not request.abort:
         is_committing = txn_state.is_committing(meta.attempt, now, context.config.commit_patience_s)
-        if is_committing and Awaited.GATEWAY in patience:
-            return Awaited.GATEWAY
+        if is_committing and PushWait.GATEWAY in patience:
+            return PushWait.GATEWAY
         txn_state.push(meta.attempt, meta.first_ts, request.ts)
         return RecordReply(TxnStatus.PUSHED)
     is_silent = txn_state.is_silent(meta.attempt, now, context.config.lock_silence_s) or context.waits.is_orphaned(meta.attempt)
     if is_silent:
         return EndTxnCommand(replica.descriptor.generation, replica.lease_term, meta, None, None, ())
-    return Awaited.GATEWAY if Awaited.GATEWAY in patience else RecordReply(TxnStatus.PENDING)
+    return PushWait.GATEWAY if PushWait.GATEWAY in patience else RecordReply(TxnStatus.PENDING)
 
 
 def end(replica: Replica, request: EndTxnRequest, resolved: tuple[bytes, ...]) -> EndTxnCommand | RecordReply:

@@ -21,7 +21,7 @@ from dsdb.storage.mvcc import Intent, get_intent, key_states, stored_keys
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.evaluation import evaluate
-from dsdb.store.evaluation.evaluate import Blocked, IntentsMet, first_values
+from dsdb.store.evaluation.evaluate import Blocked, IntentConflict, first_values
 from dsdb.store.replica.replica import Replica
 
 
@@ -80,7 +80,7 @@ def keys_under(replica: Replica, keys: Sequence[bytes], intents: Sequence[tuple[
 
 
 def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> LockedReadReply | NewerReply:
-    """Read locked keys at `ts`, unless a newer version exists.  Raises Blocked, IntentsMet, KvError."""
+    """Read locked keys at `ts`, unless a newer version exists.  Raises Blocked, IntentConflict, KvError."""
     keys = tuple(compress(request.keys, locked))
     is_borrowed = request.ts is None and ts == request.known_ts
     if not keys:
@@ -92,7 +92,7 @@ def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[b
     if is_borrowed:
         ts = max(ts, newest, replica.machine.state.threshold)
         for key in keys:
-            # The commit reads a present key again (rule 38).  An entry for it would only bump those who change the row.
+            # The commit reads a present key again (rule 38).  An entry for it would only bump the writers of the row.
             if request.mode is not LockMode.KEY_SHARE or values.get(key) is None:
                 replica.cache.note_key(key, ts, request.attempt)
     elif request.mode is LockMode.KEY_SHARE:
@@ -136,7 +136,7 @@ def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) ->
 def _newest(
     replica: Replica, request: LockedReadRequest, keys: Sequence[bytes], ts: Timestamp
 ) -> tuple[Timestamp, dict[bytes, bytes | None]]:
-    """Return the timestamp of the newest version of some keys, and their newest values.  Raises Blocked, IntentsMet, KvError."""
+    """Return the timestamp of the newest version of some keys, and their newest values.  Raises Blocked, IntentConflict, KvError."""
     latches, attempt = replica.latches, request.attempt
     rows = evaluate.rows_seen_by(replica, View(ts, attempt), Span(keys[0], key_after(keys[-1])))
     newest = MIN_TIMESTAMP
@@ -169,5 +169,5 @@ def _newest(
         # A row of a block intent that is put where none exists creates one.
         met = provisional.foreign_at([key for key in keys if values.get(key) is None], attempt)
     if met:
-        raise IntentsMet(met, ts, is_write=True)
+        raise IntentConflict(met, ts, is_write=True)
     return newest, values

@@ -5,7 +5,7 @@ Invariants:
 - A replica neither campaigns nor votes while this store supports its leader's store.  Its core is told every change of that support.
 - When we begin to support another run of a store, our replicas forget their leaders on it until they acknowledge them again.
 - Support is requested only from stores that hold replicas of groups led here.
-- When a store falls silent or returns, only the replicas concerned are visited (`replicas_by_leader`).
+- When a store falls silent or returns, only the replicas concerned are visited (`ReplicasByLeader`).
 - When very many replicas must act at once, because their leader's store is lost or back, they are woken a few at a time and not ticked
   before.  Otherwise this store would be too busy to renew its own leases.  Replicas with waiting requests go first.  If ticks are late, the
   machine is overloaded, and still fewer are woken.

@@ -39,14 +39,14 @@ SHORT_ROWS = 100
 """A scan with at most this row limit counts as a read of its first key."""
 
 
-class Part(NamedTuple):
+class SampledRequest(NamedTuple):
     """The keys that a sampled request concerns.  written: those that it writes, if it commits in one range."""
 
     span: Span
     written: Span | None = None
 
 
-Parts: TypeAlias = Sequence[Part]
+Parts: TypeAlias = Sequence[SampledRequest]
 
 
 class KeySample:
@@ -58,7 +58,7 @@ class KeySample:
         self._chance = chance
         self._gap = 1
         self._wait = 1
-        self._parts: deque[Part] = deque(maxlen=SAMPLES)
+        self._parts: deque[SampledRequest] = deque(maxlen=SAMPLES)
 
     def __len__(self) -> int:
         return len(self._parts)
@@ -77,16 +77,16 @@ class KeySample:
             self._parts.append(_of_commit(request))
         elif isinstance(request, CommitPart) and request.writes:
             written = _of_keys([write.key for write in request.writes])
-            self._parts.append(Part(written, written))
+            self._parts.append(SampledRequest(written, written))
         elif (span_of := _SPANS.get(type(request))) is not None:
-            self._parts.append(Part(span_of(request)))
+            self._parts.append(SampledRequest(span_of(request)))
 
     def note_span(self, span: Span) -> None:
         """Add a read of a whole span to the sample if it is its turn."""
         self._wait -= 1
         if self._wait <= 0:
             self._wait = self._chance.randrange(2 * self._gap) + 1
-            self._parts.append(Part(span))
+            self._parts.append(SampledRequest(span))
 
     def left_part(self, key: bytes) -> float:
         """Return the part of the load that lies left of a key.  Requests across it count half."""
@@ -131,7 +131,7 @@ def _cost_of_commits(written: Sequence[Span], key: bytes) -> int:
     return (DIVIDED_COMMIT - 1) * sum([start < key < end for start, end in written])
 
 
-def _helps(parts: list[Part], key: bytes, cost_of_commits: int) -> bool:
+def _helps(parts: list[SampledRequest], key: bytes, cost_of_commits: int) -> bool:
     left, right = sides(parts, key)
     if min(left, right) < SIDE_LEAST * len(parts) or len(parts) - left - right + cost_of_commits > ACROSS_MOST * len(parts):
         return False
@@ -147,10 +147,10 @@ def _of_read(request: ReadRequest | LockedReadRequest | PrewriteRequest) -> Span
     return _of_keys(request.keys)
 
 
-def _of_commit(request: CommitRequest) -> Part:
+def _of_commit(request: CommitRequest) -> SampledRequest:
     written = _of_keys([write.key for write in request.writes])
     spans = (written, *request.reads)
-    return Part(Span(min([span.start for span in spans]), max([span.end for span in spans])), written)
+    return SampledRequest(Span(min([span.start for span in spans]), max([span.end for span in spans])), written)
 
 
 def _of_stage(request: StageRequest) -> Span:

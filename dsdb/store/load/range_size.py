@@ -40,7 +40,7 @@ OFF_MIDDLE = 0.25
 """If a table starts within this part of the range's size from the middle, the range is split there."""
 
 
-class Middle(msgspec.Struct, frozen=True, kw_only=True):
+class Midpoint(msgspec.Struct, frozen=True, kw_only=True):
     """A key to split a range at, and the sizes on which it was chosen."""
 
     key: bytes
@@ -65,7 +65,7 @@ def _sizes(snapshot: EngineSnapshot, span: Span) -> Iterator[int]:
         yield sum(map(len, keys)) + sum(map(len, values))
 
 
-async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, laid: Sequence[tuple[Span, int]] = ()) -> Middle | None:
+async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, laid: Sequence[tuple[Span, int]] = ()) -> Midpoint | None:
     """Return the key that divides a span into halves; None if no key lies above its first one.  A checkpoint follows every slice.
 
     size_bytes: approximate size of the span.  laid: spans and sizes of its block intents, ascending; none of them is split.
@@ -93,7 +93,7 @@ async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, 
         return None
     half = total / 2
     offset, key = min(_table_starts(samples, span, total) or above, key=lambda sample: abs(sample[0] - half))
-    return Middle(key=key, left_bytes=offset, total_bytes=total)
+    return Midpoint(key=key, left_bytes=offset, total_bytes=total)
 
 
 def _is_inside(laid: Sequence[tuple[Span, int]], key: bytes) -> bool:

@@ -46,7 +46,7 @@ REPORT_S = 3.0
 SILENCE_S = 15.0
 """The leaseholder waits for so long without any report …"""
 CHECK_S = 570.0
-"""… and for so long in total, a little less than those who ask it."""
+"""… and for so long in total, a little less than its callers."""
 URGENT_TIMES = 8.0
 """An urgent check may read so many times faster than `check_bytes_per_s`."""
 PAUSE_MAX_S = 5.0
@@ -88,7 +88,7 @@ class ReplicaCopy(msgspec.Struct, frozen=True, array_like=True):
     damage: str | None = None
 
 
-class _Collection:
+class _PendingCheck:
     """The reports of a check in progress."""
 
     def __init__(self, expected: set[ReplicaId]) -> None:
@@ -111,7 +111,7 @@ class _Collection:
                     return
 
 
-class _Job:
+class _ChecksumTask:
     """A replica that waits for its checksum."""
 
     __slots__ = ("command", "replica", "snapshot")
@@ -143,10 +143,10 @@ class ConsistencyChecker:
         """May change at any time, like the rate of the throttle."""
         self._complete_pass_at = context.clock.now()
         """Start of the last pass over all ranges."""
-        self._jobs: deque[_Job] = deque()
+        self._jobs: deque[_ChecksumTask] = deque()
         """The first one is at work."""
         self._job_waiter: Waiter[None] | None = None
-        self._collections: dict[int, _Collection] = {}
+        self._collections: dict[int, _PendingCheck] = {}
         self.checks = 0
         """Completed checks of ranges led here."""
         self.mismatches = 0
@@ -162,7 +162,7 @@ class ConsistencyChecker:
         if problem:
             self._report(replica, command, b"", problem)
             return
-        self._jobs.append(_Job(replica, command, self._context.engine.snapshot()))
+        self._jobs.append(_ChecksumTask(replica, command, self._context.engine.snapshot()))
         if self._job_waiter is not None:
             self._job_waiter.settle(None)
             self._job_waiter = None
@@ -200,7 +200,7 @@ class ConsistencyChecker:
             for job in self._jobs:
                 self._report(job.replica, job.command, b"", "", is_unfinished=True)
 
-    async def _run_job(self, job: _Job) -> None:
+    async def _run_job(self, job: _ChecksumTask) -> None:
         try:
             digest = await self._checksum(job)
         except StorageError as error:
@@ -210,7 +210,7 @@ class ConsistencyChecker:
             self._repairing.on_read_through(job.replica)
             self._report(job.replica, job.command, digest, "")
 
-    async def _checksum(self, job: _Job) -> bytes:
+    async def _checksum(self, job: _ChecksumTask) -> bytes:
         times = URGENT_TIMES if job.command.is_urgent else 1.0
         checksum = RangeChecksum(job.snapshot, job.replica.keys)
         clock = self._context.clock
@@ -257,7 +257,7 @@ class ConsistencyChecker:
             if voter.store_id not in context.disk_health.peers  # a store that takes no writes applies no command
         }
         number = context.chance.getrandbits(62)
-        collection = self._collections[number] = _Collection(expected)
+        collection = self._collections[number] = _PendingCheck(expected)
         try:
             command = ChecksumCommand(replica.lease_term, number, context.store_id, is_urgent)
             reply = await replica.propose(command, None).wait()

@@ -80,7 +80,7 @@ class _NoLayouts:
         return {}
 
 
-class _Done(NamedTuple):
+class _StepResult(NamedTuple):
     """The result of one step."""
 
     versions: int
@@ -88,11 +88,11 @@ class _Done(NamedTuple):
     resume: bytes | None
 
 
-_Work = Callable[[SnapshotBlocks, WriteBatch, Timestamp, Timestamp], _Done]
+_Work = Callable[[SnapshotBlocks, WriteBatch, Timestamp, Timestamp], _StepResult]
 """Blocks, write batch, resolved timestamp, threshold ─▶ result.  Runs in the worker thread."""
 
 
-class _Pending:
+class _FoldCandidate:
     """A range that may need folding."""
 
     __slots__ = ("changed_at", "collected", "is_looked_at", "retry_at", "unswept", "writes")
@@ -134,7 +134,7 @@ class Folding:
         """Largest share of the time; 0 turns folding off.  Like `is_on`, it may change at any time."""
         self.layouts: LayoutSource = _NoLayouts()
         """Set by the node."""
-        self._pending: dict[RangeId, _Pending] = {}
+        self._pending: dict[RangeId, _FoldCandidate] = {}
         self._has_more = False
         """The current range has versions that can only be folded later."""
         self._next_sweep_at = 0.0
@@ -176,7 +176,7 @@ class Folding:
         for range_id in sorted(changed):
             pending = self._pending.get(range_id)
             if pending is None:
-                self._pending[range_id] = _Pending(now)
+                self._pending[range_id] = _FoldCandidate(now)
             else:
                 pending.changed_at = now
                 pending.is_looked_at = False
@@ -261,10 +261,10 @@ class Folding:
     async def _fold_index(self, replica: Replica, span: Span, layouts: Mapping[int, RowLayout], *, at_rest: bool) -> None:
         regions: list[FoldRegion] = []
 
-        def count(blocks: SnapshotBlocks, _: WriteBatch, resolved: Timestamp, __: Timestamp) -> _Done:
+        def count(blocks: SnapshotBlocks, _: WriteBatch, resolved: Timestamp, __: Timestamp) -> _StepResult:
             found, above = foldable(blocks, span, resolved)
             regions.extend(found)
-            return _Done(above, 0, None)
+            return _StepResult(above, 0, None)
 
         counted = await self._step(replica, count)
         if counted is None:
@@ -297,7 +297,7 @@ class Folding:
         span: Span,
         layouts: Mapping[int, RowLayout],
         start: bytes,
-    ) -> _Done:
+    ) -> _StepResult:
         config = self._context.config
         done = fold(
             *(blocks, batch, span, resolved, threshold, layouts),
@@ -305,9 +305,9 @@ class Folding:
             rows_max=config.fold_block_rows,
             versions_max=config.fold_batch_versions,
         )
-        return _Done(done.versions, done.grown_bytes, done.resume)
+        return _StepResult(done.versions, done.grown_bytes, done.resume)
 
-    async def _collect(self, replica: Replica, pending: _Pending) -> None:
+    async def _collect(self, replica: Replica, pending: _FoldCandidate) -> None:
         """Collect old versions in the blocks of a range, once for each threshold."""
         threshold = replica.machine.state.threshold
         if not replica.has_blocks or threshold <= pending.collected:
@@ -330,7 +330,7 @@ class Folding:
             done = await self._step(replica, partial(_merge_some, span=span, rows_max=self._context.config.fold_block_rows))
             start = None if done is None else done.resume
 
-    async def _sweep(self, replica: Replica, pending: _Pending, *, at_rest: bool) -> None:
+    async def _sweep(self, replica: Replica, pending: _FoldCandidate, *, at_rest: bool) -> None:
         """Compact the delta of a range after many versions were folded.  They may all belong to a few rows, whose scans step over them."""
         span, clock, pacer = replica.descriptor.span, self._context.clock, self._context.pacer
         enough, began = self._context.config.fold_sweep_versions, clock.now()
@@ -353,13 +353,13 @@ class Folding:
         is_merging = replica.machine.merging is not None or self._context.merges_ahead.is_computing(replica.machine)
         return is_there and replica.is_written and replica.damage is None and not replica.is_halted and not is_merging
 
-    async def _step(self, replica: Replica, work: _Work) -> _Done | None:
+    async def _step(self, replica: Replica, work: _Work) -> _StepResult | None:
         """Run one step in the worker thread, and write its batch.  Returns None if it must be repeated later.  Raises CorruptionError."""
         done = await self._try_step(replica, work)
         self._has_more = self._has_more or done is None
         return done
 
-    async def _try_step(self, replica: Replica, work: _Work) -> _Done | None:
+    async def _try_step(self, replica: Replica, work: _Work) -> _StepResult | None:
         context = self._context
         if not self._may_fold(replica):
             return None
@@ -414,10 +414,10 @@ def _stamp(replica: Replica) -> tuple[int, int]:
     return replica.machine.fold_invalidations, replica.descriptor.generation
 
 
-def _collect_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, threshold: Timestamp, *, span: Span) -> _Done:
+def _collect_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, threshold: Timestamp, *, span: Span) -> _StepResult:
     removed, size, resume = maintenance.collect_garbage(blocks, batch, span, threshold, blocks_max=HISTORIES_AT_ONCE)
-    return _Done(removed, -size, resume)
+    return _StepResult(removed, -size, resume)
 
 
-def _merge_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, __: Timestamp, *, span: Span, rows_max: int) -> _Done:
-    return _Done(0, *maintenance.merge_runs(blocks, batch, span, rows_max))
+def _merge_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, __: Timestamp, *, span: Span, rows_max: int) -> _StepResult:
+    return _StepResult(0, *maintenance.merge_runs(blocks, batch, span, rows_max))

@@ -1,4 +1,4 @@
-"""Sends commands at once only to the followers that a quorum needs, and to the others in batches.
+"""Sends commands without delay only to the followers that a quorum needs, and to the others in batches.
 
     commands       a    b  c  d  e    f  g
     quickest       a    b  c  d  e    f  g        its answers commit them
@@ -11,7 +11,7 @@ Invariants:
 - No follower waits longer than `StoreConfig.append_window_s` for a command.
 - If the quickest one fails, commits pause for `append_pause_s` at most.  The follower that answers then is the quickest from there on.
 - A command that follows a pause goes to all followers at once, and so does every command while a follower is missing.
-- Both times grow while commands take long to commit (`commit_latency`).
+- Both times grow while commands take long to commit (`CommitLatency`).
 - Only commands of transactions are deferred.  Any other command takes the deferred ones with it.
 """
 

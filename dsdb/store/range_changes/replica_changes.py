@@ -66,7 +66,7 @@ class MembershipChanges:
                     await self._waiter.wait()
                 wanted, self._wanted = self._wanted, []
                 for replica, request, waiter in wanted:
-                    self._context.tasks.start_job(nursery, "changes of replicas", self._carry_out, replica, request, waiter)
+                    self._context.tasks.start_job(nursery, "changes of replicas", self._run_change, replica, request, waiter)
 
     async def serve(self, replica: Replica, request: ChangeReplicasRequest) -> Reply:
         """Change the replicas of a range.  Returns when the final configuration is applied here.  Cancelling does not stop the change."""
@@ -84,7 +84,7 @@ class MembershipChanges:
             self._waiter = None
         return await waiter.wait()
 
-    async def _carry_out(self, replica: Replica, request: ChangeReplicasRequest, waiter: "Waiter[Reply]") -> None:
+    async def _run_change(self, replica: Replica, request: ChangeReplicasRequest, waiter: "Waiter[Reply]") -> None:
         range_id = replica.range_id
         try:
             with trio.move_on_after(self._context.config.change_timeout_s):
@@ -164,7 +164,7 @@ class MembershipChanges:
         learners = [added.store_id for added in request.add]
         try:
             for store in learners:
-                await self._bring_up(replica, store)
+                await self._catch_up_learner(replica, store)
             await self._check_staying(request)
             await self._check_learners(replica, learners)
             self._check_live(replica, len(learners), request.remove)
@@ -210,7 +210,7 @@ class MembershipChanges:
         )
         await self._propose(replica, MembershipChange(add_learners=tuple(learner.replica_id for learner in learners)), after)
 
-    async def _bring_up(self, replica: Replica, store: StoreId) -> None:
+    async def _catch_up_learner(self, replica: Replica, store: StoreId) -> None:
         """Send a learner the range, and wait until it has caught up with the log.  Raises KvError."""
         config = self._context.config
         learner = replica.descriptor.replica_on(store)
@@ -265,7 +265,7 @@ class MembershipChanges:
         return member is not None and (member.replica_id in active or self._is_live(store))
 
     def _is_live(self, store: StoreId) -> bool:
-        """Return whether a store showed signs of life within the last promise.  It should, soon after it got a learner."""
+        """Return whether a store was live within the last promise.  It should, soon after it got a learner."""
         liveness = self._context.liveness
         return liveness.supported_until(store) > self._context.clock.now() or liveness.promises(store)
 

@@ -1,6 +1,6 @@
 """The steps of clean-up that wait for the next command of a range, which carries them (rule 52).
 
-    add ─▶ queued ─ a command is proposed ─▶ in the log ─ it is applied, or its fate is unknown ─▶ `Step.ended`
+    add ─▶ queued ─ a command is proposed ─▶ in the log ─ it is applied, or its fate is unknown ─▶ `CleanupStep.ended`
 
 Invariants:
 - A command that carries steps carries all that are queued, and applies them before its own writes.
@@ -19,7 +19,7 @@ from dsdb.kv.intent_requests import ResolveItem
 from dsdb.store.state.commands import Cleanup
 
 
-class StepKind(enum.Enum):
+class CleanupKind(enum.Enum):
     """The steps after a commit in many ranges, in their order (rule 20)."""
 
     END = enum.auto()
@@ -28,10 +28,10 @@ class StepKind(enum.Enum):
     REMOVE = enum.auto()
 
 
-class Step(msgspec.Struct, frozen=True, eq=False):
+class CleanupStep(msgspec.Struct, frozen=True, eq=False):
     """One step for one attempt."""
 
-    kind: StepKind
+    kind: CleanupKind
     item: ResolveItem
     ended: Callable[[bool], None]
     """Is called once, with whether the step is known to be applied."""
@@ -43,17 +43,17 @@ class CleanupQueue:
     __slots__ = ("keys", "queued", "resolving")
 
     def __init__(self) -> None:
-        self.queued: list[Step] = []
+        self.queued: list[CleanupStep] = []
         self.keys = 0
         """Keys and records of the queued steps."""
-        self.resolving: dict[bytes, Step] = {}
+        self.resolving: dict[bytes, CleanupStep] = {}
         """Attempt → the step, queued or in the log, that resolves its intents."""
 
-    def add(self, step: Step) -> None:
+    def add(self, step: CleanupStep) -> None:
         """Queue a step."""
         self.queued.append(step)
         self.keys += len(step.item.keys) + 1
-        if step.kind is not StepKind.REMOVE:
+        if step.kind is not CleanupKind.REMOVE:
             self.resolving[step.item.attempt] = step
 
     def effects(self) -> Cleanup:
@@ -62,13 +62,13 @@ class CleanupQueue:
         resolved: list[ResolveItem] = []
         removed: list[AttemptId] = []
         for step in self.queued:
-            if step.kind is StepKind.REMOVE:
+            if step.kind is CleanupKind.REMOVE:
                 removed.append(step.item.attempt)
             else:
-                (ended if step.kind is StepKind.END else resolved).append(step.item)
+                (ended if step.kind is CleanupKind.END else resolved).append(step.item)
         return Cleanup(tuple(ended), tuple(resolved), tuple(removed))
 
-    def take(self) -> list[Step]:
+    def take(self) -> list[CleanupStep]:
         """Remove and return the queued steps.  Pass them to `Leaseholder.end_steps` later."""
         steps, self.queued, self.keys = self.queued, [], 0
         return steps

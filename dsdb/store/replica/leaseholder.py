@@ -21,7 +21,7 @@ from dsdb.store.concurrency.latches import Latches
 from dsdb.store.concurrency.lock_table import LockEntry, LockTable
 from dsdb.store.concurrency.timestamp_cache import TimestampCache
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.replica.cleanup_queue import CleanupQueue, Step, StepKind
+from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupQueue, CleanupStep
 from dsdb.store.replica.volatile_txn_state import VolatileTxnState
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.state_machine import StateMachine
@@ -115,17 +115,17 @@ class Leaseholder:
             return None
         return KeyState(ts, intent.value is not None, None)
 
-    def _has_effect(self, step: Step) -> bool:
+    def _has_effect(self, step: CleanupStep) -> bool:
         """Return whether the range has all that a step concerns.  A split may have taken its keys or its record away."""
         item, descriptor = step.item, self.machine.state.descriptor
         if item.keys and not (descriptor.start_key <= min(item.keys) and max(item.keys) < descriptor.end_key):
             return False
-        if step.kind is not StepKind.END:
+        if step.kind is not CleanupKind.END:
             return True
         record = self.machine.records.get(item.attempt)
         return record is not None and record.ts == item.commit_ts and record.status is not TxnStatus.ABORTED
 
-    def end_steps(self, steps: Sequence[Step], *, is_applied: bool) -> None:
+    def end_steps(self, steps: Sequence[CleanupStep], *, is_applied: bool) -> None:
         """Report the results of steps that have left the queue.  is_applied: their command is known to be applied."""
         for step in steps:
             attempt = step.item.attempt

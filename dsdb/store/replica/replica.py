@@ -10,7 +10,7 @@ Invariants:
 - What this leaseholder answered about attempts without a record stays true: during the lease by `txn_state`, afterwards by the low water.
 - A command whose client stopped waiting may still be applied: the client got AmbiguousResult.
 
-Not here: the checks of a request (`requests/evaluate`); when the effects of the core are performed (`raft_loop/loop`).
+Not here: the checks of a request (`evaluation/evaluate`); when the effects of the core are performed (`raft_loop/loop`).
 """
 
 import logging
@@ -47,7 +47,7 @@ from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.load.key_sample import KeySample
 from dsdb.store.load.load_averages import RangeLoad
-from dsdb.store.replica.cleanup_queue import Step
+from dsdb.store.replica.cleanup_queue import CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.replica.replica_log import ReplicaLog
 from dsdb.store.replica.write_admission import has_writing_quorum, refusal_by_disks, successors_of
@@ -85,7 +85,7 @@ class Proposal(msgspec.Struct, eq=False):
     latch: Latch | None
     waiter: Waiter[Reply]
     proposed_at: float
-    steps: Sequence[Step] = ()
+    steps: Sequence[CleanupStep] = ()
     """The clean-up that the command carries."""
 
 
@@ -149,7 +149,7 @@ class Replica(Leaseholder):
         self.is_changing = False
         """A change of replicas is in progress."""
         self.requests = 0
-        """Requests since the range was last found idle (`load/range_load`)."""
+        """Requests since the range was last found idle (`reports/range_load`)."""
         self.read_bytes = 0
         """Bytes read by those requests."""
         self.load: RangeLoad | None = None

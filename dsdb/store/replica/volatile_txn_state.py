@@ -1,4 +1,4 @@
-"""What a leaseholder remembers of transactions besides their records: pushes, tombstones and heartbeats.
+"""A leaseholder's in-memory state of transactions, besides their records: pushes, tombstones and heartbeats.
 
     push by a reader at t ─▶ pushed: the record cannot be staged at or below t
     push by a writer, abort, removal ─▶ tombstone with the outcome: no record can be created (again)

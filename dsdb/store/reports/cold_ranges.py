@@ -54,14 +54,14 @@ class ColdRanges:
                 writes = replica.machine.writes
                 known = self._since.get(range_id)
                 since[range_id] = known = (writes, now) if known is None or known[0] != writes else known
-                if now - known[1] >= self.rest_s and range_id not in self.held and self._hears_all(replica, now):
+                if now - known[1] >= self.rest_s and range_id not in self.held and self._are_voters_live(replica, now):
                     found.append(ColdRange(replica.descriptor, replica.machine.applied.size_bytes))
             if number % LOOKED_AT_ONCE == 0:
                 await trio.lowlevel.checkpoint()
         self._since = since
         return sorted(found, key=lambda one: one.descriptor.start_key)
 
-    def _hears_all(self, replica: Replica, now: float) -> bool:
+    def _are_voters_live(self, replica: Replica, now: float) -> bool:
         """Return whether the stores of all voters are alive.  A merge would wait for a dead one, and requests to the range with it."""
         context = self._context
         others = [voter.store_id for voter in replica.descriptor.voters if voter.store_id != context.store_id]

@@ -10,7 +10,7 @@ Invariants:
 - An idle range costs nothing: only ranges with new requests, and those already in use, are visited.
 - A range far below its limits is visited only every CALM_S, so very many of them may be in use.
 - Keys are sampled only for ranges that are in use and led here.
-- After a split both sides rest, and so does a range without a useful split key.  So ranges are not split into ever smaller ones.
+- After a split both sides have a cooldown, and so does a range without a useful split key.  So ranges are not split into ever smaller ones.
 - Load splits a range only if the load can move: to other replicas, or to other processes of the machine.
 """
 
@@ -47,9 +47,9 @@ CALM_S = 5.0
 SAMPLED = 0.5
 """Keys of a range are sampled above this part of its limit."""
 REST_S = 8.0
-"""Both sides of a split rest for this long, so that each gets its own sample."""
+"""Cooldown of both sides of a split, so that each gets its own sample."""
 VAIN_REST_S = 60.0
-"""A range without a useful split key rests for this long."""
+"""Cooldown of a range without a useful split key."""
 ROWS_LEAST = 64
 """Least rows on each side of a split by load."""
 PROCESSES_LEAST = 3
@@ -71,7 +71,7 @@ class SplitCandidate(msgspec.Struct, frozen=True, kw_only=True):
     reason: str
 
 
-class LoadWatch:
+class LoadMonitor:
     """Measures the load of one store's ranges."""
 
     def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica]) -> None:
@@ -245,7 +245,7 @@ class LoadWatch:
         return replica
 
     async def find_split_key(self, candidate: SplitCandidate) -> bytes | None:
-        """Return a key to split a range at, the start of a row or table.  None if no key helps; then the range rests."""
+        """Return a key to split a range at, the start of a row or table.  None if no key helps; then its cooldown begins."""
         replica = self._replicas.get(candidate.range_id)
         if replica is None:
             return None
@@ -256,7 +256,7 @@ class LoadWatch:
             self._context.on_unreadable(candidate.range_id, error)
             key = None
         if key is None:
-            self.let_rest(candidate.range_id, VAIN_REST_S)
+            self.start_cooldown(candidate.range_id, VAIN_REST_S)
         return key
 
     async def _look_for_key(self, replica: Replica, kind: SplitKind, snapshot: EngineSnapshot) -> bytes | None:
@@ -280,12 +280,12 @@ class LoadWatch:
             key = blocks[0].first_key if blocks[0].first_key > span.start else None
         return key
 
-    def let_rest(self, range_id: RangeId, seconds: float) -> None:
+    def start_cooldown(self, range_id: RangeId, seconds: float) -> None:
         """Do not suggest a split of a range for a while."""
         self._resting[range_id] = self._context.clock.now() + seconds
 
     def on_split(self, replica: Replica, made: Replica, key: bytes) -> None:
-        """Divide the load of a range that was split, and let both sides rest."""
+        """Divide the load of a range that was split, and start the cooldown of both sides."""
         if replica.load is not None:
             left_part = 0.5 if replica.sample is None else replica.sample.left_part(key)
             left_bytes, right_bytes = replica.machine.applied.size_bytes, made.machine.applied.size_bytes
@@ -296,7 +296,7 @@ class LoadWatch:
             self._context.to_measure.add(side.range_id)
             # Ranges that are still too large are split again at once.
             if side.range_id not in self._large:
-                self.let_rest(side.range_id, REST_S)
+                self.start_cooldown(side.range_id, REST_S)
 
 
 def _counters(replica: Replica) -> Counters:

@@ -23,7 +23,7 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import SUFFIX_BYTES, IntentsFoundError, View, decode_version, suffix_ts, version_suffix
 from dsdb.store.evaluation import evaluate
-from dsdb.store.evaluation.evaluate import Blocked, IntentsMet
+from dsdb.store.evaluation.evaluate import Blocked, IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
@@ -37,7 +37,7 @@ BASES_AT_ONCE = 32
 """Keys whose earlier values are read at once.  Only then are their bytes counted."""
 
 
-class _Found(NamedTuple):
+class _Versions(NamedTuple):
     """Versions as lists of equal length."""
 
     keys: list[bytes]
@@ -73,7 +73,7 @@ class ChangeReads:
             except IntentsFoundError as error:
                 met = error.intents
             until = until or self._clearer.deadline()
-            intents = IntentsMet(met, request.until, is_write=False, is_read=True)
+            intents = IntentConflict(met, request.until, is_write=False, is_read=True)
             await self._clearer.clear(replica, intents, Pusher(request.until), until)
 
     def _begin(self, replica: Replica, request: ChangesRequest) -> View:
@@ -93,14 +93,14 @@ class ChangeReads:
                 return _reply(request.span, found, place)
             return await self._add_bases(snapshot, request, view, found, place)
 
-    async def _find(self, snapshot: EngineSnapshot, request: ChangesRequest, view: View) -> tuple[_Found, bytes | None]:
+    async def _find(self, snapshot: EngineSnapshot, request: ChangesRequest, view: View) -> tuple[_Versions, bytes | None]:
         """Collect versions up to the limits.  Return them with the place up to which the span was read, as an engine key; None: the end.
 
         If that place lies within the versions of the last key, there are more of them.
         """
         config, clock, span = self._context.config, self._context.clock, request.span
         until, bytes_max = clock.now() + PIECE_S, config.scan_read_bytes_max
-        found = _Found([], [], [])
+        found = _Versions([], [], [])
         size, place = 0, b""
         blocks, spans = self._context.blocks_of(snapshot), [span.clipped(each) for each in request.within or (span,)]
         versions = chain.from_iterable(changed_versions(blocks, each, request.after, view) for each in spans)
@@ -123,14 +123,14 @@ class ChangeReads:
         return found, None
 
     async def _add_bases(
-        self, snapshot: EngineSnapshot, request: ChangesRequest, view: View, found: _Found, place: bytes | None
+        self, snapshot: EngineSnapshot, request: ChangesRequest, view: View, found: _Versions, place: bytes | None
     ) -> ChangesReply:
         """Add the values at `after` of the keys that were read completely, up to the limit of bytes."""
         unfinished = None if place is None or place == _end_of(place[:-SUFFIX_BYTES]) else place[:-SUFFIX_BYTES]
         rows = FoldedRows(self._context.blocks_of(snapshot))
         base_view = view._replace(ts=request.after)
         until = self._context.clock.now() + PIECE_S
-        complete = _Found([], [], [])
+        complete = _Versions([], [], [])
         size = begin = 0
         while begin < len(found.keys):
             keys, end = _next_keys(found.keys, begin)
@@ -166,7 +166,7 @@ def _next_keys(keys: Sequence[bytes], begin: int) -> tuple[list[bytes], int]:
     return distinct, len(keys)
 
 
-def _reply(span: Span, found: _Found, place: bytes | None) -> ChangesReply:
+def _reply(span: Span, found: _Versions, place: bytes | None) -> ChangesReply:
     """Return the versions, and the part of the span behind a place, which is an engine key."""
     resume, below = None, None
     if place is not None:

@@ -36,7 +36,7 @@ REFRESHES_MAX = 3
 """Refreshes of each segment between queries: after some updates, and again after these were folded into new blocks."""
 
 
-class _Queried:
+class _QueriedSpan:
     """A span that queries have read."""
 
     def __init__(self, span: Span, columns: Columns) -> None:
@@ -57,7 +57,7 @@ class ColumnRefresh:
     def __init__(self, context: StoreContext, replicas: Mapping[RangeId, Replica]) -> None:
         self._context = context
         self._replicas = replicas
-        self._queried: OrderedDict[tuple[RangeId, Span], _Queried] = OrderedDict()
+        self._queried: OrderedDict[tuple[RangeId, Span], _QueriedSpan] = OrderedDict()
         """The least recently queried first."""
         self._has_come = trio.Event()
         self.spans = 0
@@ -68,7 +68,7 @@ class ColumnRefresh:
         key = range_id, span
         queried = self._queried.get(key)
         if queried is None:
-            self._queried[key] = _Queried(span, columns)
+            self._queried[key] = _QueriedSpan(span, columns)
             self._has_come.set()
             if len(self._queried) > SPANS_MAX:
                 self._queried.popitem(last=False)
@@ -91,7 +91,7 @@ class ColumnRefresh:
                 elif self._is_due(queried):
                     await self._context.tasks.attempt("rereading", f"range {range_id}", self._read, range_id, span, queried.columns)
 
-    def _is_due(self, queried: _Queried) -> bool:
+    def _is_due(self, queried: _QueriedSpan) -> bool:
         """Tell whether cached columns of a span are outdated, and most of the outdated segments are quiet."""
         cache = self._context.column_cache
         last, queried.looked_at = queried.looked_at, cache.writes.number

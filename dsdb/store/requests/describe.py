@@ -13,7 +13,7 @@ async def describe(disk: Offload, replica: Replica, request: DescribeRequest) ->
     context = replica.context
     # This request is no load.  Otherwise a program that watches `system.ranges` would keep idle ranges from merging.
     replica.requests -= 1
-    # Whoever sees new voters may stop this node, so they must know by then that they can elect a leader without it.
+    # A caller that sees new voters may stop this node, so the voters must know by then that they can elect a leader without it.
     deadline = context.clock.now() + context.config.support_duration_s
     while not replica.is_destroyed and replica.raft.is_membership_unconfirmed():
         if context.clock.now() > deadline:

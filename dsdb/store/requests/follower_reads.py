@@ -21,7 +21,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import evaluate
-from dsdb.store.evaluation.evaluate import IntentsMet
+from dsdb.store.evaluation.evaluate import IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
@@ -42,7 +42,7 @@ class FollowerReads:
         """Vouch for a span of a range that this store leads.  Raises KvError."""
         if request.met:
             replica.require_lease()
-            met = IntentsMet(list(request.met), request.ts, is_write=False, is_read=True)
+            met = IntentConflict(list(request.met), request.ts, is_write=False, is_read=True)
             await self._clearer.clear(replica, met, Pusher(request.ts), self._clearer.deadline())
         reply = await self._retry_blocked(replica, lambda: _vouch(replica, request))
         reader = next((member.replica_id for member in replica.descriptor.replicas if member.store_id == request.store), None)
@@ -72,13 +72,13 @@ class FollowerReads:
 
 
 def _vouch(replica: Replica, request: VouchRequest) -> VouchReply:
-    """Record a span as read (rules 3 and 4); return the log index that a replica needs to read it.  Raises Blocked, IntentsMet, KvError."""
+    """Record a span as read (rules 3 and 4); return the log index that a follower needs.  Raises Blocked, IntentConflict, KvError."""
     span, ts = request.span, request.ts
     evaluate.check_span_read(replica, span, ts)
     try:
         replica.machine.provisional.check_span_read(span, View(ts, request.attempt, replica.passable, replica.committed))
     except IntentsFoundError as error:
-        raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+        raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
     replica.cache.note_span(span, ts, request.attempt)
     passable = {AttemptId(attempt): up_to for attempt, up_to in replica.passable.items() if up_to >= ts}
     committed = {AttemptId(attempt): committed_ts for attempt, committed_ts in replica.committed.items()}

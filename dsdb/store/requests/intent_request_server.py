@@ -45,9 +45,9 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import block_changes, block_intents, flushed_intents, intents
-from dsdb.store.evaluation.evaluate import IntentsMet, Started, Starter
-from dsdb.store.evaluation.intents import SLICE_KEYS, Awaited, Writes, record_latch
-from dsdb.store.replica.cleanup_queue import StepKind
+from dsdb.store.evaluation.evaluate import IntentConflict, Started, Starter
+from dsdb.store.evaluation.intents import SLICE_KEYS, PushWait, Writes, record_latch
+from dsdb.store.replica.cleanup_queue import CleanupKind
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.block_merging import MERGED_AT_ONCE
@@ -121,7 +121,7 @@ class IntentRequestServer:
 
             try:
                 answers.append(await evaluate_latched(replica, writes.keys, decide))
-            except IntentsMet as intents_met:
+            except IntentConflict as intents_met:
                 met = intents_met
             else:
                 begin += len(writes.keys)
@@ -165,7 +165,7 @@ class IntentRequestServer:
             await self._writable(replica)
             try:
                 decided: Waiter[Reply] | Reply = await evaluate_latched(replica, latch_keys, decide)
-            except IntentsMet as intents_met:
+            except IntentConflict as intents_met:
                 met = intents_met
             else:
                 return _stage_reply(await self._answer(decided))
@@ -178,19 +178,19 @@ class IntentRequestServer:
         rounds_s = min(config.commit_round_trips * self._context.liveness.round_trip_s(clock.now()), config.push_wait_s)
         writer_s = config.push_wait_short_s if request.pusher.rank < request.meta.rank else config.push_wait_s
         waits = {
-            Awaited.RECORD: writer_s if request.abort else max(config.push_wait_short_s, rounds_s),
-            Awaited.OUTCOME: max(config.staging_wait_s, rounds_s),
-            Awaited.GATEWAY: config.gateway_wait_s,
+            PushWait.RECORD: writer_s if request.abort else max(config.push_wait_short_s, rounds_s),
+            PushWait.OUTCOME: max(config.staging_wait_s, rounds_s),
+            PushWait.GATEWAY: config.gateway_wait_s,
         }
-        until: dict[Awaited, float] = {}
+        until: dict[PushWait, float] = {}
         latch_keys = (record_latch(request.meta.attempt),)
         while True:
             await self._writable(replica)
             now = clock.now()
-            patience = frozenset(awaited for awaited in Awaited if until.get(awaited, now + 1) > now)
+            patience = frozenset(awaited for awaited in PushWait if until.get(awaited, now + 1) > now)
             answer = await evaluate_latched(replica, latch_keys, lambda patience=patience: intents.push(replica, request, patience))  # type: ignore[misc]  # a default
             decided = await answer.wait() if isinstance(answer, Waiter) else answer
-            if isinstance(decided, Awaited):
+            if isinstance(decided, PushWait):
                 propose_step_of(replica, request.meta.attempt)
                 await replica.wait_for_news(request.meta.attempt, until.setdefault(decided, clock.now() + waits[decided]))
             else:
@@ -230,14 +230,14 @@ class IntentRequestServer:
         if request.wait_s is None or record.ts != request.commit_ts:
             return evaluate_latched_nowait(replica, (*resolved, record_latch(attempt)), lambda: intents.end(replica, request, resolved))
         items, reply = [ResolveItem(attempt, resolved, record.ts)], RecordReply(TxnStatus.COMMITTED, record.ts)
-        return self._cleanups.serve(replica, StepKind.END, items, request.wait_s, reply)
+        return self._cleanups.serve(replica, CleanupKind.END, items, request.wait_s, reply)
 
     def _start_resolve(self, replica: Replica, request: ResolveRequest) -> Started:
         keys = [key for item in request.items for key in item.keys]
         if not 0 < len(keys) <= SLICE_KEYS or replica.machine.provisional:
             return None
         if request.wait_s is not None:
-            return self._cleanups.serve(replica, StepKind.RESOLVE, request.items, request.wait_s, ResolveReply())
+            return self._cleanups.serve(replica, CleanupKind.RESOLVE, request.items, request.wait_s, ResolveReply())
         return evaluate_latched_nowait(replica, sorted(set(keys)), lambda: intents.resolve(replica, request.items, only_existing=False))
 
     def _start_remove(self, replica: Replica, request: RemoveRecordsRequest) -> Started:
@@ -246,7 +246,7 @@ class IntentRequestServer:
         if (removal := intents.remove(replica, request.attempts)) is None:
             return RemoveRecordsReply()
         items = [ResolveItem(attempt, (), None) for attempt in removal.attempts]
-        return self._cleanups.serve(replica, StepKind.REMOVE, items, request.wait_s, RemoveRecordsReply())
+        return self._cleanups.serve(replica, CleanupKind.REMOVE, items, request.wait_s, RemoveRecordsReply())
 
     # ---- Large transactions ----
 
@@ -327,7 +327,7 @@ class IntentRequestServer:
             await self._writable(replica)
             try:
                 decided = await evaluate_in_steps(replica, span, block_changes.lay(replica, request, keys, running))
-            except IntentsMet as intents_met:
+            except IntentConflict as intents_met:
                 met = intents_met
             else:
                 reply = await self._answer(decided)

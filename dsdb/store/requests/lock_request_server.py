@@ -45,7 +45,7 @@ from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, LockClaim
 from dsdb.store.concurrency.wait_graph import Blockers
-from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentsMet, LockMet, refresh
+from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentConflict, LockConflict, refresh
 from dsdb.store.evaluation.locked_reads import (
     check,
     check_served,
@@ -104,7 +104,7 @@ class LockRequestServer:
             claim = self._claim(replica, request)
             try:
                 reply = read_locked(replica, request, claim.locked, ts)
-            except (Blocked, IntentsMet, KvError):
+            except (Blocked, IntentConflict, KvError):
                 # `serve` claims again, and must know which locks it may give back.
                 replica.locks.withdraw(claim, now)
                 raise
@@ -156,16 +156,16 @@ class LockRequestServer:
                 request = replace(request, wait=LockWait.WAIT)
             self._check_room(replica)
             claim = self._claim(replica, request)
-            found: Reply | IntentsMet | None = None
+            found: Reply | IntentConflict | None = None
             try:
                 if (newer := await self._wait(replica, claim, until, newer_than=newer_than)) is not None:
                     return newer
                 found = await self._read_locked(replica, request, claim)
-                if not isinstance(found, IntentsMet):
+                if not isinstance(found, IntentConflict):
                     return found
             finally:
-                if found is None or isinstance(found, IntentsMet):
-                    # A transaction that has written a row must not wait for those who wait for that write.
+                if found is None or isinstance(found, IntentConflict):
+                    # A transaction that has written a row must not queue behind the transactions that wait for that write.
                     replica.locks.withdraw(claim, clock.now())
             if (newer := _newer(replica, request.keys, newer_than)) is not None:
                 return newer
@@ -222,7 +222,7 @@ class LockRequestServer:
             raise KvError(Unavailable(f"range {replica.range_id} has lost its locks"))
         return None
 
-    async def _wait_for_writers(self, replica: Replica, request: LockedReadRequest, met: IntentsMet, until: float) -> None:
+    async def _wait_for_writers(self, replica: Replica, request: LockedReadRequest, met: IntentConflict, until: float) -> None:
         """Wait until the first of the running transactions whose intents a request has met has ended.  Raises KvError."""
         key, intent = met.intents[0]
         blockers, is_victim = Blockers((intent.attempt_id,)), False
@@ -238,7 +238,7 @@ class LockRequestServer:
             self._context.waits.waiting(request.attempt, request.start_ts, "transactionid", lambda: blockers, interrupt),
         ):
             while not scope.cancel_called and (left := intents_of(replica, intent.attempt_id, request.keys)):
-                blocking = IntentsMet(left, met.ts, is_write=True)
+                blocking = IntentConflict(left, met.ts, is_write=True)
                 await self._clearer.push_and_resolve(replica, blocking, _pusher(request), self._clearer.deadline())
                 check_served(replica, request.keys)
         if scope.cancel_called:
@@ -252,7 +252,7 @@ class LockRequestServer:
         async def serve_after(replica: Replica, request: _Write) -> Reply:
             try:
                 return await serve(replica, request)
-            except LockMet:
+            except LockConflict:
                 claim = await self._lock_writes(replica, request)
             try:
                 return await serve(replica, request)
@@ -277,9 +277,9 @@ class LockRequestServer:
 
     # ---- Reads ----
 
-    async def _read_locked(self, replica: Replica, request: LockedReadRequest, claim: LockClaim) -> Reply | IntentsMet:
+    async def _read_locked(self, replica: Replica, request: LockedReadRequest, claim: LockClaim) -> Reply | IntentConflict:
         """Read under granted locks, or return the intents of running transactions that the request must wait for.  Raises KvError."""
-        reply: Reply | IntentsMet = NewerReply(MIN_TIMESTAMP)
+        reply: Reply | IntentConflict = NewerReply(MIN_TIMESTAMP)
         for _ in range(self._context.config.fresh_timestamps_max):
             reply = await self._retry_blocked(replica, request, claim)
             if request.ts is not None or not isinstance(reply, NewerReply):
@@ -301,7 +301,7 @@ class LockRequestServer:
         except (EvaluationBlocked, KvError, StorageError):
             return None
 
-    async def _retry_blocked(self, replica: Replica, request: LockedReadRequest, claim: LockClaim) -> Reply | IntentsMet:
+    async def _retry_blocked(self, replica: Replica, request: LockedReadRequest, claim: LockClaim) -> Reply | IntentConflict:
         until, pushed_to = 0.0, None
         while True:
             ts = pushed_to or self._timestamp_nowait(request) or await self._fresh_timestamp()
@@ -311,7 +311,7 @@ class LockRequestServer:
             except Blocked as blocked:
                 await replica.wait_applied(blocked.latch)
                 continue
-            except IntentsMet as error:
+            except IntentConflict as error:
                 met = error
             # Intents that a reader pushes are passable only up to its timestamp, so it keeps that.
             until, pushed_to = until or self._clearer.deadline(), None if met.is_write else ts
@@ -319,7 +319,7 @@ class LockRequestServer:
             if not running:
                 await self._clearer.push_and_resolve(replica, met, _pusher(request) if met.is_write else Pusher(ts), until)
             elif request.wait is LockWait.WAIT:
-                return IntentsMet(running, ts, is_write=True)
+                return IntentConflict(running, ts, is_write=True)
             elif request.wait is LockWait.NOWAIT:
                 raise KvError(LockNotAvailable(running[0][0]))
             else:

@@ -23,7 +23,7 @@ from dsdb.storage.versions import IntentsFoundError, View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import evaluate
-from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentsMet, Started
+from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentConflict, Started
 from dsdb.store.evaluation.intents import record_latch
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
@@ -104,7 +104,7 @@ class NodeCommits:
             await replica.wait_latch(latch)
             replica.latches.release(latch)
         else:
-            assert isinstance(obstacle, IntentsMet), obstacle
+            assert isinstance(obstacle, IntentConflict), obstacle
             other = AttemptId(obstacle.intents[0][1].attempt_id)
             if (home := self._cleanups.unrecorded.get(other)) is None or self._context.clock.now() >= until:
                 await self._clearer.clear(replica, obstacle, Pusher(*request.meta.rank), until)
@@ -158,7 +158,7 @@ class _Commit:
                 latches[replica] = latch
             return self._recorded() or self._evaluate(ts) or self._propose_all(ts, latches)
         except IntentsFoundError as error:
-            raise IntentsMet(error.intents, ts, is_write=False) from None
+            raise IntentConflict(error.intents, ts, is_write=False) from None
         except StorageError as error:
             raise self.replica.context.on_unreadable(self.replica.range_id, error) from error
         finally:

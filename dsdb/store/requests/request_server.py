@@ -52,7 +52,7 @@ from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import evaluate
-from dsdb.store.evaluation.evaluate import Blocked, IntentsMet, LockMet, Started, Starter
+from dsdb.store.evaluation.evaluate import Blocked, IntentConflict, LockConflict, Started, Starter
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import why_no_transfer
 from dsdb.store.requests.change_reads import ChangeReads
@@ -147,7 +147,7 @@ class RequestServer:
             if isinstance(request, RefreshRequest) and len(request.spans) <= READS_AT_ONCE and _has_only_keys(request):
                 evaluate.refresh(self._replica_for(request), request)
                 return RefreshReply()
-        except (Blocked, IntentsMet):
+        except (Blocked, IntentConflict):
             return None
         return None
 
@@ -160,7 +160,7 @@ class RequestServer:
         if replica.low_water_term == replica.lease_term != 0:
             try:
                 started = start(replica, request)
-            except (IntentsMet, LockMet):
+            except (IntentConflict, LockConflict):
                 started = None
             if started is not None:
                 return started
@@ -203,7 +203,7 @@ class RequestServer:
                 return attempt()
             except Blocked as blocked:
                 await replica.wait_applied(blocked.latch)
-            except IntentsMet as error:
+            except IntentConflict as error:
                 met = error
             if met is not None:
                 until = until or self._clearer.deadline()
@@ -243,19 +243,19 @@ class RequestServer:
             except Blocked as blocked:
                 await replica.wait_applied(blocked.latch)
                 continue
-            except IntentsMet as error:
+            except IntentConflict as error:
                 met = error
             until = until or self._clearer.deadline()
             await self._clearer.clear(replica, met, Pusher(met.ts), until)
 
     def scan_snapshot_nowait(self, replica: Replica, span: Span, ts: Timestamp, attempt: AttemptId | None) -> SnapshotScan:
-        """Open a scan of a span at `ts`.  Raises Blocked, IntentsMet, KvError."""
+        """Open a scan of a span at `ts`.  Raises Blocked, IntentConflict, KvError."""
         evaluate.check_span_read(replica, span, ts)
         view = View(ts, attempt, dict(replica.passable), dict(replica.committed))
         try:
             replica.machine.provisional.check_span_read(span, view)
         except IntentsFoundError as error:
-            raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+            raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
         replica.cache.note_span(span, ts, attempt)
         return self._open_scan(replica, span, view)
 
@@ -269,7 +269,7 @@ class RequestServer:
         """Resolve or push intents that stopped a `SnapshotScan` at `ts`.  Raises KvError."""
         replica = self.replica(range_id)
         replica.require_lease()
-        await self._clearer.clear(replica, IntentsMet(intents, ts, is_write=False, is_read=True), Pusher(ts), self._clearer.deadline())
+        await self._clearer.clear(replica, IntentConflict(intents, ts, is_write=False, is_read=True), Pusher(ts), self._clearer.deadline())
 
     async def _refresh(self, replica: Replica, request: RefreshRequest) -> Reply:
         def attempt() -> Reply:
@@ -309,7 +309,7 @@ class RequestServer:
                 met = error.intents
             if met:
                 until = until or self._clearer.deadline()
-                intents_met = IntentsMet(met, request.high, is_write=False, is_read=True)
+                intents_met = IntentConflict(met, request.high, is_write=False, is_read=True)
                 await self._clearer.clear(replica, intents_met, Pusher(request.high), until)
         return RefreshReply()
 
@@ -373,7 +373,7 @@ class RequestServer:
         while True:
             try:
                 return await self._commit_at(replica, request, keys, writes, ts)
-            except IntentsMet as error:
+            except IntentConflict as error:
                 met = error
             except KvError as error:
                 if isinstance(error.detail, Conflict):
@@ -389,7 +389,7 @@ class RequestServer:
     async def _commit_at(
         self, replica: Replica, request: CommitRequest, keys: tuple[bytes, ...], writes: tuple[Any, ...], ts: Timestamp | None
     ) -> Reply:
-        """Commit at a timestamp, or at one that the leaseholder takes if None.  Raises IntentsMet, KvError."""
+        """Commit at a timestamp, or at one that the leaseholder takes if None.  Raises IntentConflict, KvError."""
         replica.require_lease()
         if replica.low_water_term != replica.lease_term:
             await replica.wait_low_water()
@@ -449,7 +449,7 @@ class RequestServer:
         """Search the spans that a commit read for changes, with pauses for other tasks.  Evaluation reports any that it finds.
 
         Without a timestamp it searches up to the newest version.  If it meets intents then, it takes a timestamp above which to push them.
-        Raises IntentsMet.
+        Raises IntentConflict.
         """
         assert request.read_ts is not None
         high = MAX_TIMESTAMP if ts is None else ts
@@ -476,7 +476,7 @@ class RequestServer:
         finally:
             snapshot.release()
         if met:
-            raise IntentsMet(met, await self.fresh() if ts is None else ts, is_write=False, is_read=True)
+            raise IntentConflict(met, await self.fresh() if ts is None else ts, is_write=False, is_read=True)
         return msgspec.structs.replace(lookup, unchanged_to=high)
 
     async def _refuse(self, replica: Replica, request: RefuseRequest) -> Reply:

@@ -46,7 +46,7 @@ from dsdb.store.replica.replica import Replica, StagedSnapshot
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import SnapshotHeader, TransportError
 from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
-from dsdb.store.state.chunks import end_of, new_whole, put_chunk
+from dsdb.store.state.chunks import end_of, new_stream_checksum, put_chunk
 from dsdb.store.state.merging import is_absorbed
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.state.stored_state import (
@@ -79,7 +79,7 @@ class _Partial:
         self.snapshot_id = snapshot_id
         self.next = 0
         """The first chunk that is not acknowledged."""
-        self.starts = {0: new_whole()}
+        self.starts = {0: new_stream_checksum()}
         """Chunk number → checksum of all chunks before it: for the first unacknowledged chunk, and for the start of the part before."""
         self.is_active = False
         """A stream is delivering chunks."""

@@ -67,7 +67,7 @@ def open_chunk(chunk: bytes) -> tuple[str, list[bytes], list[bytes]]:
 def range_chunks(snapshot: EngineSnapshot, keys: ReplicaKeys, span: Span, bytes_max: int) -> Iterator[bytes]:
     """Yield the chunks of a range's keys, outcomes, transaction records and block intents, and the last chunk."""
     count = 0
-    whole = new_whole()
+    whole = new_stream_checksum()
     for chunk in _content_chunks(snapshot, keys, span, bytes_max):
         count += 1
         whole.update(chunk)
@@ -75,7 +75,7 @@ def range_chunks(snapshot: EngineSnapshot, keys: ReplicaKeys, span: Span, bytes_
     yield _seal(END, [], [count.to_bytes(8, "big"), whole.digest()])
 
 
-def new_whole() -> "hashlib.blake2b":
+def new_stream_checksum() -> "hashlib.blake2b":
     """Return a new checksum for all chunks but the last, in their order."""
     return hashlib.blake2b(digest_size=16)
 

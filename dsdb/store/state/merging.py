@@ -1,4 +1,4 @@
-"""What a range remembers of an attempt to merge it with a neighbour, and how each step changes that.
+"""The state of an attempt to merge a range with its neighbour, and its transitions.
 
     left range     nothing ─ BEGIN ─▶ OPEN ─ MergeCommand ─▶ MERGED, with the keys of the right range ─ FORGET ─▶ nothing
                                        └─ GIVE_UP, or a split ─▶ GIVEN_UP ─ FORGET ─▶ nothing

@@ -84,7 +84,7 @@ class ProvisionalBlock(msgspec.Struct, frozen=True):
 
     @property
     def identity(self) -> _Identity:
-        """What tells it from other block intents of the range."""
+        """Its unique id among the block intents of the range."""
         return self.last_key, self.meta.attempt, self.sequence
 
     @property

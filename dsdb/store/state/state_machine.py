@@ -111,7 +111,7 @@ Result: TypeAlias = Reply | KvErrorDetail
 
 
 class CommitParts(msgspec.Struct):
-    """A large commit that is being written in parts (`raft_loop.parts`)."""
+    """A large commit that is being written in parts (`raft_loop/large_commands`)."""
 
     index: int
     command: CommitCommand

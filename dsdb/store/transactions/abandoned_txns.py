@@ -16,7 +16,7 @@ from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import Pusher, RecordReply, TxnMeta
 from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.store.evaluation.evaluate import IntentsMet
+from dsdb.store.evaluation.evaluate import IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
@@ -87,7 +87,7 @@ class AbandonedTxns:
                 if oldest is None or intent is None or oldest == tried:
                     break
                 tried = oldest
-                met = IntentsMet([(oldest[1], intent)], oldest[0], is_write=True)
+                met = IntentConflict([(oldest[1], intent)], oldest[0], is_write=True)
                 try:
                     await self._clearer.push_and_resolve(replica, met, Pusher(MAX_TIMESTAMP), self._clearer.deadline())
                 except KvError as error:
@@ -103,7 +103,7 @@ class AbandonedTxns:
         """Do the same for the block intents of a range."""
         blocks, settled = replica.machine.provisional, 0
         while (block := blocks.oldest()) is not None and block.ts < below and replica.holds_lease(self._context.clock.now()):
-            met = IntentsMet([(block.first_key, block.intent())], block.ts, is_write=True)
+            met = IntentConflict([(block.first_key, block.intent())], block.ts, is_write=True)
             try:
                 await self._clearer.push_and_resolve(replica, met, Pusher(MAX_TIMESTAMP), self._clearer.deadline(), is_paced=True)
             except KvError as error:

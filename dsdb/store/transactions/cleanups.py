@@ -21,7 +21,7 @@ from dsdb.kv.intent_requests import CLEANUP_WAIT_S, ResolveItem, TxnMeta
 from dsdb.kv.requests import Reply
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.replica.cleanup_queue import Step, StepKind
+from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupStep
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.commands import ResolveCommand, SplitCommand
@@ -29,7 +29,7 @@ from dsdb.store.state.commands import ResolveCommand, SplitCommand
 LOOK_S = 0.1
 """Time between two searches for steps that have waited long enough."""
 STRETCH_MAX = 3.0
-"""Steps wait up to so many times as long while commits are slow (`commit_latency`)."""
+"""Steps wait up to so many times as long while commits are slow (`CommitLatency`)."""
 QUEUED_KEYS_MAX = 512
 """Above so many keys, steps get a command at once: a millisecond or two to apply."""
 
@@ -68,7 +68,7 @@ class Cleanups:
         self.unrecorded[meta.attempt] = parts[0][0]
         _OwnCleanup(self, meta, ts, parts).begin()
 
-    def serve(self, replica: Replica, kind: StepKind, items: Sequence[ResolveItem], wait_s: float, reply: Reply) -> Waiter[Reply]:
+    def serve(self, replica: Replica, kind: CleanupKind, items: Sequence[ResolveItem], wait_s: float, reply: Reply) -> Waiter[Reply]:
         """Queue the steps of a gateway's request, and give the reply once all are applied.  Raises KvError."""
         replica.require_lease()
         if keys := [key for item in items for key in item.keys]:
@@ -89,12 +89,12 @@ class Cleanups:
         for item in items:
             if item.commit_ts is not None:
                 replica.learn_commit(item.attempt, item.commit_ts)
-            self.add(replica, Step(kind, item, ended), wait_s)
+            self.add(replica, CleanupStep(kind, item, ended), wait_s)
         if not wait_s:
             propose_steps(replica)
         return waiter
 
-    def add(self, replica: Replica, step: Step, wait_s: float = CLEANUP_WAIT_S) -> None:
+    def add(self, replica: Replica, step: CleanupStep, wait_s: float = CLEANUP_WAIT_S) -> None:
         """Queue a step."""
         queue = replica.cleanups
         if not queue.queued:
@@ -143,7 +143,7 @@ class _OwnCleanup:
 
     def begin(self) -> None:
         home, keys = self._parts[0]
-        self._cleanups.add(home, Step(StepKind.END, ResolveItem(self._meta.attempt, keys, self._ts), self._recorded))
+        self._cleanups.add(home, CleanupStep(CleanupKind.END, ResolveItem(self._meta.attempt, keys, self._ts), self._recorded))
 
     def _recorded(self, is_applied: bool) -> None:
         del self._cleanups.unrecorded[self._meta.attempt]
@@ -151,7 +151,7 @@ class _OwnCleanup:
             self._hand_over()
             return
         for replica, keys in self._parts[1:]:
-            self._cleanups.add(replica, Step(StepKind.RESOLVE, ResolveItem(self._meta.attempt, keys, self._ts), self._resolved))
+            self._cleanups.add(replica, CleanupStep(CleanupKind.RESOLVE, ResolveItem(self._meta.attempt, keys, self._ts), self._resolved))
 
     def _resolved(self, is_applied: bool) -> None:
         if not is_applied:
@@ -160,7 +160,7 @@ class _OwnCleanup:
         self._left -= 1
         if not self._left:
             item = ResolveItem(self._meta.attempt, (self._meta.anchor,), None)
-            self._cleanups.add(self._parts[0][0], Step(StepKind.REMOVE, item, self._removed))
+            self._cleanups.add(self._parts[0][0], CleanupStep(CleanupKind.REMOVE, item, self._removed))
 
     def _removed(self, is_applied: bool) -> None:
         if not is_applied:

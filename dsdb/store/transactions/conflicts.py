@@ -1,6 +1,6 @@
 """Clears foreign intents that block a request.  The request holds no latch meanwhile, and is evaluated again afterwards.
 
-    IntentsMet ─▶ push (`TxnPusher`, the port to transaction records) ──┬─ COMMITTED, ABORTED, GONE ─▶ resolve the intents here
+    IntentConflict ─▶ push (`TxnPusher`, the port to txn records) ──────┬─ COMMITTED, ABORTED, GONE ─▶ resolve the intents here
                                                                         ├─ COMMITTED or ABORTED, with many intents ─▶ read through them
                                                                         ├─ PUSHED, or COMMITTED above ts ─▶ passable up to the reader's ts
                                                                         └─ PENDING ─▶ still running: the request meets it again
@@ -27,7 +27,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import intents
-from dsdb.store.evaluation.evaluate import IntentsMet
+from dsdb.store.evaluation.evaluate import IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import PushResult
@@ -103,7 +103,7 @@ class IntentClearer:
         """Return the time at which a request gives up that meets its first intent now."""
         return self._context.clock.now() + self._context.config.intent_wait_s
 
-    async def clear(self, replica: Replica, met: IntentsMet, pusher: Pusher, until: float) -> None:
+    async def clear(self, replica: Replica, met: IntentConflict, pusher: Pusher, until: float) -> None:
         """Clear the intents that a request met.  The caller must evaluate the request again.  Raises KvError.
 
         A write does not wait here for a large transaction that is still running, because such a wait has no limit and may be part of a
@@ -113,21 +113,23 @@ class IntentClearer:
             raise KvError(LockNotAvailable(running[0][0]))
         await self.push_and_resolve(replica, met, pusher, until)
 
-    async def running(self, met: IntentsMet, until: float) -> list[tuple[bytes, Intent]]:
+    async def running(self, met: IntentConflict, until: float) -> list[tuple[bytes, Intent]]:
         """Return the flushed intents, among those met, whose transactions have not ended.  Raises KvError IntentInTheWay."""
         flushed = {intent.attempt_id: [(key, intent)] for key, intent in met.intents if intent.sequence}
         if not flushed:
             return []
         with trio.move_on_after(max(until - self._context.clock.now(), 0.0)):
             # A push above the lowest timestamp changes nothing.
-            probe = IntentsMet(met.intents, MIN_TIMESTAMP, is_write=False)
+            probe = IntentConflict(met.intents, MIN_TIMESTAMP, is_write=False)
             chosen = list(flushed.values())[:PUSHED_AT_ONCE]
             results = await self._push_all(chosen, probe, Pusher(MIN_TIMESTAMP))
             attempts = {attempt for attempt, result in zip(flushed, results) if result.status is TxnStatus.PUSHED}
             return [(key, intent) for key, intent in met.intents if intent.attempt_id in attempts]
         raise KvError(IntentInTheWay(met.intents[0][0]))
 
-    async def push_and_resolve(self, replica: Replica, met: IntentsMet, pusher: Pusher, until: float, *, is_paced: bool = False) -> None:
+    async def push_and_resolve(
+        self, replica: Replica, met: IntentConflict, pusher: Pusher, until: float, *, is_paced: bool = False
+    ) -> None:
         """Do the same as `clear`, but wait for running transactions, for a limited time.  Raises KvError.
 
         is_paced: no statement waits for this.
@@ -147,7 +149,7 @@ class IntentClearer:
         if not is_cleared:
             raise in_the_way
 
-    async def _clear(self, replica: Replica, met: IntentsMet, pusher: Pusher, *, is_paced: bool) -> None:
+    async def _clear(self, replica: Replica, met: IntentConflict, pusher: Pusher, *, is_paced: bool) -> None:
         attempts: dict[bytes, list[tuple[bytes, Intent]]] = {}
         for key, intent in met.intents:
             attempts.setdefault(intent.attempt_id, []).append((key, intent))
@@ -170,7 +172,7 @@ class IntentClearer:
                 await self.compute_merge(replica, items[0])
             await self.resolve(replica, items, only_existing=True)
 
-    async def _push_all(self, chosen: list[list[tuple[bytes, Intent]]], met: IntentsMet, pusher: Pusher) -> list[PushResult]:
+    async def _push_all(self, chosen: list[list[tuple[bytes, Intent]]], met: IntentConflict, pusher: Pusher) -> list[PushResult]:
         """Push some attempts concurrently.  Raises KvError IntentInTheWay."""
         results: dict[int, PushResult | KvError] = {}
 
@@ -232,7 +234,7 @@ class IntentClearer:
         return waiters
 
 
-def _reads_through(replica: Replica, met: IntentsMet, attempt: AttemptId, found: Sequence[tuple[bytes, Intent]]) -> bool:
+def _reads_through(replica: Replica, met: IntentConflict, attempt: AttemptId, found: Sequence[tuple[bytes, Intent]]) -> bool:
     """Return whether a request reads the intents of a committed attempt as versions, because resolving them would take longer."""
     blocks = replica.machine.provisional.named([key for key, _ in found], attempt)
     if blocks:

@@ -1,1 +1,1 @@
-"""The stored rows of work that outlives a statement: schema changes and scheduled backups."""
+"""The stored rows of jobs, one module for each kind, and the `claims` by which nodes own them.  `dsdb.jobs` runs the jobs."""

@@ -3,7 +3,7 @@
     system_key("schedule", name)  ─▶  BackupSchedule
 
 Invariants:
-- Only the node that the row names makes the backup.  It finds out with every write of the row, which reads it first.
+- Only the node that the row names makes the backup (`claims`).
 - `due_ms` moves on only when the backup has ended, so another node can repeat it.
 """
 
@@ -24,7 +24,7 @@ class BackupSchedule(msgspec.Struct, frozen=True, array_like=True):
 
     subject: what to back up, as SQL; database: the current one for that; place: URL or path, perhaps with keys; recurring, full: as in
     crontab, full is empty if every backup is a full one; due_ms, full_due_ms: UTC; folder: of the last full backup, for incremental ones;
-    node_id: the node that makes a backup now, 0 if none does; beat: timestamp of its last sign of life; last_ms: when the last one was due;
+    node_id: the node that makes a backup now, 0 if none does; beat: timestamp of its last heartbeat; last_ms: when the last one was due;
     why: why it failed; key_file: of the key that encrypts the backups, on each node.
     """
 

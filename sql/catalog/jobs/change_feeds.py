@@ -4,7 +4,7 @@
 
 Invariants:
 - `resolved` and `progress` are stored together, and only after the sink has everything up to them.
-- Only the node that the row names runs the feed.  It finds out with every write of the row, which reads it first.
+- Only the node that the row names runs the feed (`claims`).
 """
 
 import enum
@@ -46,7 +46,7 @@ class ChangeFeed(msgspec.Struct, frozen=True, array_like=True):
     """A changefeed.
 
     place: URL or path of the sink, perhaps with keys; format: jsonl, parquet or http; interval_ms: pause between two rounds; node_id: the
-    node that runs it, 0 if none does; beat: timestamp of its last sign of life; rows: sent so far; why: the last failure.
+    node that runs it, 0 if none does; beat: timestamp of its last heartbeat; rows: sent so far; why: the last failure.
     """
 
     job_id: int

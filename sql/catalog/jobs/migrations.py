@@ -1,4 +1,4 @@
-"""What a cluster knows about the databases that `dsdb migrate` moves, and its answer to "may I switch now?".
+"""The stored state of the databases that `dsdb migrate` moves, and whether each is ready for the switch (the *answer*).
 
 The command keeps its state and its last answer in settings of the database.  Only the command can compare the two servers.  A node sees
 by itself whether changes flow and whether a table is left behind, and corrects the stored answer by that.
@@ -70,7 +70,7 @@ class Answer(msgspec.Struct, frozen=True):
     """The command will have renewed it by then."""
 
 
-class Course(msgspec.Struct, frozen=True, kw_only=True):
+class MigrationState(msgspec.Struct, frozen=True, kw_only=True):
     """The part of a migration's state that nodes read."""
 
     name: str
@@ -84,11 +84,11 @@ class Course(msgspec.Struct, frozen=True, kw_only=True):
     """Tables that only one server has, as the user intends."""
 
 
-class Standing(msgspec.Struct, frozen=True):
+class MigrationStatus(msgspec.Struct, frozen=True):
     """A migration as a node sees it now."""
 
     database: DatabaseDescriptor
-    course: Course
+    course: MigrationState
     unfollowed: Sequence[str]
     """Tables of the leader whose rows do not reach the follower."""
     lag_s: float | None
@@ -105,7 +105,7 @@ class Standing(msgspec.Struct, frozen=True):
         stored = _setting(self.database, ANSWER_SETTING, Answer)
         if stored is not None and (stored.dsdb_leads != self.course.dsdb_leads or self.course.is_switching):
             stored = None
-        seen, asked = {point.topic: point for point in self._troubles()}, {point.topic: point for point in stored.points} if stored else {}
+        seen, asked = {point.topic: point for point in self._problems()}, {point.topic: point for point in stored.points} if stored else {}
         for topic in Topic:
             if topic in seen:
                 yield seen[topic], now_us
@@ -117,7 +117,7 @@ class Standing(msgspec.Struct, frozen=True):
             else:
                 yield asked[topic], stored.at_us
 
-    def _troubles(self) -> Iterator[Point]:
+    def _problems(self) -> Iterator[Point]:
         course = self.course
         if not course.is_followed:
             yield no_way_back()
@@ -151,33 +151,33 @@ def no_way_back() -> Point:
     return Point(Topic.WAY_BACK, Verdict.NO, finding, "Run --finish, or copy the database with pg_dump.")
 
 
-def course_of(database: DatabaseDescriptor | None) -> Course | None:
+def migration_state_of(database: DatabaseDescriptor | None) -> MigrationState | None:
     """Return the state of a database's migration; None if there is none."""
-    return None if database is None else _setting(database, STATE_SETTING, Course)
+    return None if database is None else _setting(database, STATE_SETTING, MigrationState)
 
 
-def standings(
+def migration_statuses(
     catalog: Catalog, subscriptions: Sequence[Progress], active_slots: Sequence[tuple[Slot, Timestamp]], now_us: int
-) -> Iterator[Standing]:
+) -> Iterator[MigrationStatus]:
     """Yield all migrations.  active_slots: those that a session reads, each with the timestamp at which it was listed."""
     slot_lags_s = {slot.name: max(to_milliseconds(now) - to_milliseconds(slot.position), 0) / 1000 for slot, now in active_slots}
     for database in catalog.databases():
-        if (course := course_of(database)) is None:
+        if (course := migration_state_of(database)) is None:
             continue
         if course.dsdb_leads:
             unpublished = _unpublished(catalog, database, course) if course.is_followed else []
-            yield Standing(database, course, unpublished, slot_lags_s.get(course.name))
+            yield MigrationStatus(database, course, unpublished, slot_lags_s.get(course.name))
             continue
         own = (database.database_id, course.name)
         found = next((each for each in subscriptions if (each.subscription.database_id, each.subscription.name) == own), None)
         if found is None:
-            yield Standing(database, course, (), None)
+            yield MigrationStatus(database, course, (), None)
             continue
         lag_s = found.lag_s(now_us) if found.state in (SubscriptionState.FOLLOWING, SubscriptionState.INCOMPLETE) else None
-        yield Standing(database, course, found.subscription.report.unpublished, lag_s, found.state is SubscriptionState.COPYING)
+        yield MigrationStatus(database, course, found.subscription.report.unpublished, lag_s, found.state is SubscriptionState.COPYING)
 
 
-def _unpublished(catalog: Catalog, database: DatabaseDescriptor, course: Course) -> list[str]:
+def _unpublished(catalog: Catalog, database: DatabaseDescriptor, course: MigrationState) -> list[str]:
     """Return the tables that the way back lacks."""
     publication = next((each for each in catalog.publications(database.database_id) if each.name == course.name), None)
     names = []

@@ -44,7 +44,7 @@ class SubscriptionState(enum.StrEnum):
 
 
 class Report(msgspec.Struct, frozen=True, array_like=True):
-    """What the node that runs a subscription knows.  Times are microseconds since the epoch; 0 if there is none."""
+    """The status that the owner of a subscription reports.  Times are microseconds since the epoch; 0 if there is none."""
 
     at_us: int = 0
     current_us: int = 0
@@ -63,7 +63,7 @@ class Report(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Subscription(msgspec.Struct, frozen=True, array_like=True):
-    """A subscription.  node_id: the node that runs it, 0 if none does; beat: timestamp of its last sign of life."""
+    """A subscription.  node_id: the node that runs it, 0 if none does; beat: timestamp of its last heartbeat."""
 
     subscription_id: int
     database_id: int
@@ -91,7 +91,7 @@ class Subscription(msgspec.Struct, frozen=True, array_like=True):
     why: str = ""
     """The last failure, until there is progress.  It may show values of rows."""
     is_failed: bool = False
-    """Whether that failure needs somebody's help."""
+    """Whether that failure needs an operator's action."""
     apply_errors: int = 0
     copy_errors: int = 0
 

@@ -18,7 +18,7 @@ class TtlJob(msgspec.Struct, frozen=True, array_like=True):
     """The job of one table.
 
     name: of the table, with its database; due_ms, began_ms: UTC; node_id: the node that runs it, 0 if none does; beat: timestamp of its
-    last sign of life; rows, why: what the present or last run has deleted, and why it left expired rows.
+    last heartbeat; rows, why: what the present or last run has deleted, and why it left expired rows.
     """
 
     table_id: int

@@ -15,7 +15,7 @@ import trio
 
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.jobs.migrations import course_of, standings, unfollowed_tables
+from dsdb.sql.catalog.jobs.migrations import migration_state_of, migration_statuses, unfollowed_tables
 from dsdb.sql.catalog.jobs.subscriptions import all_progress
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, virtual_schema
@@ -133,7 +133,7 @@ async def subscription_rows(execution: Execution) -> list[Row]:
 async def migration_rows(execution: Execution) -> list[Row]:
     """Return the rows of system.migrations: one for each topic of each migration.  In an outage there are none."""
     catalog, txn = execution.catalog, execution.services.begin()
-    if not any(map(course_of, catalog.databases())):
+    if not any(map(migration_state_of, catalog.databases())):
         return []
     try:
         listed, (slots, _), ts = await all_progress(txn, catalog), await existing_slots(txn), await txn.read_timestamp()
@@ -141,7 +141,7 @@ async def migration_rows(execution: Execution) -> list[Row]:
         execution.attempt.notices.append(Notice(f"the migrations are missing: {failure}", "01000", "WARNING"))
         return []
     rows, now_us, is_shown = list[Row](), execution.services.now(), execution.access.role.is_superuser
-    for found in standings(catalog, listed, [(slot, ts) for slot, pid in slots if pid is not None], now_us):
+    for found in migration_statuses(catalog, listed, [(slot, ts) for slot, pid in slots if pid is not None], now_us):
         for point, at_us in found.points(now_us):
             texts = (point.finding, point.next_step or None) if is_shown else (HIDDEN, None)
             leader = "dsdb" if found.course.dsdb_leads else "PostgreSQL"

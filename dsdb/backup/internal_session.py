@@ -12,7 +12,7 @@ from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.statements.planning import StatementPlanner
 
 
-class OwnSession:
+class InternalSession:
     """A session beside the user's, whose settings are the defaults."""
 
     def __init__(self, execution: Execution, database: str) -> None:

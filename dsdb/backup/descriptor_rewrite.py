@@ -1,4 +1,4 @@
-"""Gives the definitions of a backup their place in a database: new ids, the roles of this cluster, and free names.
+"""Rewrites the descriptors of a backup for the target database: new ids, the roles of this cluster, and free names.
 
     a whole database    everything is created
     some tables         they and their own sequences are created; schemas, types, routines and other sequences unless the database has their
@@ -6,10 +6,12 @@
 
 Invariants:
 - Roles are found by name.  A missing one gets nothing, but is an error in a policy: without the policy, others could see more rows.
-  So it is as the owner of a SECURITY DEFINER routine, which would otherwise run as the superuser who restores it.
+  It is also an error as the owner of a SECURITY DEFINER routine, which would otherwise run as the superuser who restores it.
 - A user who is no superuser owns all that is restored, and needs the rights to create it.
 - A row TTL is paused.  Otherwise it would delete the rows that have expired since, which may be just those that are wanted.
-- Nothing that exists is changed, except that the database gets types.
+- No existing object is changed, except that the database gets types.
+- A restore checks no row, so an existing domain must demand nothing that the backup's did not.
+- Triggers and stored expressions were bound to the backup's routine, so all its calls must be valid for an existing one.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -20,7 +22,6 @@ import msgspec
 import trio
 
 from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
-from dsdb.backup.existing_members import check_domain, check_routine
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, NewIds, ids_in
 from dsdb.sql.bind.definitions.inherited_parts import released
 from dsdb.sql.catalog import large_objects
@@ -40,6 +41,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right, RoleDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.texts import with_new_labels
+from dsdb.sql.ddl.routines.functions import check_replacement
 from dsdb.sql.ddl.types.enums import give_types
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -48,10 +50,12 @@ from dsdb.sql.errors import (
     InsufficientPrivilegeError,
     InvalidParameterError,
     InvalidSchemaNameError,
+    SqlError,
     UndefinedColumnError,
     UndefinedObjectError,
     UndefinedTableError,
 )
+from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.types.enum_labels import EnumLabels
 
@@ -65,8 +69,8 @@ def warning(text: str) -> Notice:
     return Notice(text, "01000", "WARNING")
 
 
-class Placing:
-    """Places the definitions of one restore."""
+class DescriptorRewrite:
+    """Rewrites the descriptors of one restore."""
 
     def __init__(
         self,
@@ -387,3 +391,29 @@ def _with_children(parts: Sequence[Part]) -> list[Part]:
         else part
         for part in parts
     ]
+
+
+def check_domain(saved: DomainDescriptor, existing: DomainDescriptor) -> None:
+    """Check that all values of the backup's domain are values of the existing one.  Raises DatatypeMismatchError."""
+    satisfied = {check.expression for check in saved.checks if check.is_valid}
+    demands = [f'constraint "{check.name}"' for check in existing.checks if check.is_valid and check.expression not in satisfied]
+    demands += ["NOT NULL"] if existing.is_required and not saved.is_required else []
+    demands += [f"the base type {existing.base}"] if existing.base != saved.base else []
+    if demands:
+        raise DatatypeMismatchError(
+            f"domain {existing.defined_type} differs from that in the backup",
+            detail=f"The restored rows may not satisfy {', '.join(demands)}.",
+            hint="Rename the domain, or restore into another database.",
+        )
+
+
+def check_routine(saved: RoutineDescriptor, existing: RoutineDescriptor) -> None:
+    """Check that all calls of the backup's routine are valid for the existing one.  Raises InvalidFunctionDefinitionError."""
+    message = f"{existing.noun} {existing.signature} differs from that in the backup"
+    hint = f"Rename the {existing.noun}, or restore into another database."
+    try:
+        check_replacement(saved, existing)
+    except SqlError as error:
+        raise InvalidFunctionDefinitionError(message, detail="It has another kind, result or arguments.", hint=hint) from error
+    if saved.volatility == "i" and existing.volatility != "i":
+        raise InvalidFunctionDefinitionError(message, detail="It is not IMMUTABLE.", hint=hint)
