@@ -146,7 +146,15 @@ IMPURE_MODULES = {"asyncio", "logging", "secrets", "socket", "threading", "time"
 
 SCALAR_COMPILER = "dsdb.sql.execute.operators.expressions"
 """The only module of execution that knows the classes of bound scalars."""
-WITHOUT_SQLGLOT = ("dsdb.sql.execute.", "dsdb.sql.functions.", "dsdb.sql.catalog.", "dsdb.sql.table.", "dsdb.sql.types.")
+WITHOUT_SQLGLOT = (
+    "dsdb.sql.execute.",
+    "dsdb.sql.cursors.",
+    "dsdb.sql.replication.",
+    "dsdb.sql.functions.",
+    "dsdb.sql.catalog.",
+    "dsdb.sql.table.",
+    "dsdb.sql.types.",
+)
 FACT_KEEPER = "dsdb.sql.parse.trees"
 TREE_ATTRIBUTES = {"args", "bfs", "dfs", "find_all", "find_ancestor", "meta", "named_selects", "this", "unalias", "unnest", "walk"}
 """The ways into a tree."""

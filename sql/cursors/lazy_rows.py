@@ -20,7 +20,7 @@ from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_ba
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.cursors import Cursor, RowKeys
-from dsdb.sql.session.state.holdable_batches import WaitingBatches
+from dsdb.sql.session.state.holdable_batches import HoldableBatches
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row
 
@@ -28,7 +28,7 @@ PART_ROWS = 2_048
 """Rows that are computed at a time, before they go to a spool."""
 
 
-class FetchedRows(WaitingBatches):
+class FetchedRows(HoldableBatches):
     """Batches that end where the rows that were asked for do.
 
     first: the first part of the query's result.  keys: gets the keys that follow the columns of each row, at `places`.
@@ -45,7 +45,7 @@ class FetchedRows(WaitingBatches):
 
     async def compute(self, total: int, execution: Execution) -> None:
         """Compute rows in a statement until there are so many, or no more.  Raises SqlErrors."""
-        assert self.rest is not None, "as `lacking_rows` checks"
+        assert self.rest is not None, "as `pending_fetch` checks"
         if execution.session.transaction is not None:
             # A replay could not repeat the effects.
             execution.session.transaction.journal.close()
@@ -67,7 +67,7 @@ class FetchedRows(WaitingBatches):
         await super().aclose()
 
 
-def lacking_rows(cursor: Cursor, way: Way, count: int) -> Callable[[Execution], Awaitable[None]] | None:
+def pending_fetch(cursor: Cursor, way: Way, count: int) -> Callable[[Execution], Awaitable[None]] | None:
     """Return the function that computes the rows up to where a FETCH moves a cursor; None if it has them."""
     batches = cursor.batches
     total = (count if count >= 0 else sys.maxsize) if way is Way.ABSOLUTE else cursor.position + count
@@ -76,19 +76,19 @@ def lacking_rows(cursor: Cursor, way: Way, count: int) -> Callable[[Execution], 
     return partial(batches.compute, total)
 
 
-class _InMemory(WaitingBatches):
+class _InMemory(HoldableBatches):
     """Batches that need no spool, and must not be read before they are fetched."""
 
     async def hold(self) -> None:
         """Do nothing."""
 
 
-async def open_with_effects(plan: QueryPlan, execution: Execution, *, with_keys: bool) -> tuple[WaitingBatches, RowKeys | None]:
+async def open_with_effects(plan: QueryPlan, execution: Execution, *, with_keys: bool) -> tuple[HoldableBatches, RowKeys | None]:
     """Return the rows of a query.  with_keys: it locks them, and the cursor needs their keys."""
     services = execution.services
     if not with_keys:
         first = await plan.first_part(execution, 0)
-        return FetchedRows(first, services) if first.rest else services.waiting(as_batches(first), first.columns), None
+        return FetchedRows(first, services) if first.rest else services.holdable(as_batches(first), first.columns), None
     query, tables = with_locked_keys(plan.query)
     first = await QueryPlan(query).first_part(execution, 0)
     places = [[query.tree.columns.index(name) for name in each.key] for each in tables]
@@ -106,7 +106,7 @@ async def open_with_effects(plan: QueryPlan, execution: Execution, *, with_keys:
 
 async def _unchanged_rows(
     rows: list[Row], found: RowKeys, tables: Sequence[LockedTable], plan: QueryPlan, execution: Execution
-) -> tuple[WaitingBatches, RowKeys]:
+) -> tuple[HoldableBatches, RowKeys]:
     """Return locked rows one in a batch, so that each is checked when it is fetched."""
     encoders = [table.key_of for table in tables]
     keys = [[key_of(values) for key_of, values in zip(encoders, of_row)] for of_row in found.rows]

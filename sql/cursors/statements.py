@@ -5,7 +5,7 @@ from contextlib import aclosing
 
 import pyarrow as pa
 
-from dsdb.sql.cursors.lazy_rows import lacking_rows, open_with_effects
+from dsdb.sql.cursors.lazy_rows import open_with_effects, pending_fetch
 from dsdb.sql.errors import FeatureNotSupportedError, NoActiveTransactionError, SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.session.cursors import CloseStatement, CursorOptions, FetchStatement, Way
@@ -13,16 +13,16 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.context.port_failures import translate_errors
 from dsdb.sql.session.state.cursors import Cursor
-from dsdb.sql.session.state.holdable_batches import WaitingBatches
+from dsdb.sql.session.state.holdable_batches import HoldableBatches
 from dsdb.sql.session.state.result import Notice, Result, as_batches
 
 DECLARE_TAG = "DECLARE CURSOR"
-_ERRORS_OF_ROWS = ("21", "22")
+_ROW_ERROR_CLASSES = ("21", "22")
 """Classes of the errors that FETCH reports, as in PostgreSQL, even if DECLARE has computed the rows."""
 
 
 class DeclarePlan:
-    """DECLARE.  The query begins at once, but its rows are read when they are fetched."""
+    """DECLARE.  The query begins immediately, but its rows are read when they are fetched."""
 
     def __init__(self, options: CursorOptions, query: Plan, text: str) -> None:
         if query.is_writing:
@@ -59,16 +59,16 @@ class DeclarePlan:
         cursors.add(options.name, cursor)
         return Result(DECLARE_TAG, notices=notices)
 
-    async def _begin(self, execution: Execution) -> tuple[tuple[ResultColumn, ...], WaitingBatches, tuple[Notice, ...]]:
+    async def _begin(self, execution: Execution) -> tuple[tuple[ResultColumn, ...], HoldableBatches, tuple[Notice, ...]]:
         query = self._query
         try:
             found = await query.run(execution)
         except SqlError as error:
-            if not isinstance(query, QueryPlan) or query.has_effects or error.sqlstate[:2] not in _ERRORS_OF_ROWS:
+            if not isinstance(query, QueryPlan) or query.has_effects or error.sqlstate[:2] not in _ROW_ERROR_CLASSES:
                 raise
             found = Result("SELECT", columns=query.columns, batches=_failing(error))
         batches = as_batches(found) if found.batches is None else translate_errors(found.batches, execution.catalog, execution.access)
-        return found.columns, execution.services.waiting(batches, found.columns), found.notices
+        return found.columns, execution.services.holdable(batches, found.columns), found.notices
 
 
 async def _failing(error: SqlError) -> AsyncIterator[pa.RecordBatch]:
@@ -88,9 +88,9 @@ class FetchPlan:
         """Move the cursor, and return the rows that it passes, or their number."""
         statement = self._statement
         cursor = execution.session.cursors.find(statement.name)
-        if (compute := lacking_rows(cursor, statement.way, statement.count)) is not None:
+        if (compute := pending_fetch(cursor, statement.way, statement.count)) is not None:
             await compute(execution)
-        rows = await fetched(cursor, statement.way, statement.count)
+        rows = await fetch_rows(cursor, statement.way, statement.count)
         if not statement.is_move:
             return Result("FETCH", columns=cursor.columns, batches=rows, is_binary=cursor.is_binary)
         count = 0
@@ -100,7 +100,7 @@ class FetchPlan:
         return Result(f"MOVE {count}", row_count=count)
 
 
-async def fetched(cursor: Cursor, way: Way, count: int) -> AsyncIterator[pa.RecordBatch]:
+async def fetch_rows(cursor: Cursor, way: Way, count: int) -> AsyncIterator[pa.RecordBatch]:
     """Return the rows that FETCH returns.  The cursor moves while they are read.  Raises ObjectNotInStateError."""
     if way is Way.FORWARD and count:
         if count > 0:

@@ -8,7 +8,7 @@ Invariants:
 - `all` gives every committed version, those of a key from the oldest on.  `net` gives a key once, unless it is the same at both moments.
 - A deleted row shows its last values.  A row that did not exist at any of the moments, nor between them, is left out.
 
-Not here: whether that version of the table can read the rows of those moments (`table_history`).
+Not here: whether that version of the table can read the rows of those moments (`table_versions`).
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
@@ -39,7 +39,7 @@ PAGE_BYTES = 4 << 20
 
 
 class ChangeKind(StrEnum):
-    """What happened to a row."""
+    """The kind of a row's change."""
 
     INSERT = "insert"
     UPDATE = "update"

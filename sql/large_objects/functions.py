@@ -15,7 +15,7 @@ from dsdb.sql.functions.sessions.large_objects import COMMENT
 from dsdb.sql.large_objects import pages
 from dsdb.sql.large_objects.store import Store, open_store
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.state.attempt import OpenObject
+from dsdb.sql.session.state.open_transaction import OpenObject
 from dsdb.storage.datum import Datum
 
 DESCRIPTORS_MAX = 10_000

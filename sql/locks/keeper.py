@@ -72,7 +72,7 @@ Blocking: TypeAlias = tuple[Sequence[int], bool]
 
 
 class LockSignals(Protocol):
-    """The keeper's ways to other nodes (implemented by `dsdb.node.node_locks`)."""
+    """The keeper's messages to other nodes (implemented by `dsdb.node.node_locks`)."""
 
     def wake(self, node_id: int, targets: Sequence[Target]) -> None:
         """Make another node call `look_at`.  The message may be lost."""

@@ -29,7 +29,7 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from
 RELEASE_S = 2.0
 """How long the end of a statement waits until its releases are stored.  After that they are stored in the background."""
 DRAFT_MS = 9_000
-"""Time limit of a small commit of schema changes.  The lease on locks lasts as long between its usual renewals."""
+"""Time limit of a small commit of schema changes.  The lease on locks lasts as long between its regular renewals."""
 
 
 class LockLostError(SqlError):

@@ -8,7 +8,7 @@ Invariants:
 - The tables end as if each change had been written by itself.  An UPDATE or DELETE that finds no row is an error.
 - A change concerns one row, also if several are equal.
 
-Not here: how rows are found (`replicated_rows`).
+Not here: how rows are found (`replica_identity`).
 """
 
 from collections import Counter
@@ -75,7 +75,7 @@ class RowChange(NamedTuple):
     new: Texts | None
 
 
-class StepPlan:
+class ReplicationStepPlan:
     """A planned step of a subscription's transaction."""
 
     is_writing = True

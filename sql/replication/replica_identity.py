@@ -47,7 +47,7 @@ class RowFinder(ABC):
     async def find(
         self, wanted: Mapping[Hashable, Sequence[Datum]], counts: Mapping[Hashable, int], execution: Execution
     ) -> dict[Hashable, list[Row]]:
-        """Return the stored rows for some keys with their values.  counts: so many rows of each key are enough.  Raises PortError."""
+        """Return the stored rows for some keys with their values.  counts: this many rows of each key are enough.  Raises PortError."""
 
 
 def row_finder(write: CompiledWrite, positions: Sequence[int], identity: Sequence[int]) -> RowFinder:

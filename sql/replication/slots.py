@@ -6,7 +6,7 @@ Invariants:
 - At most one session in the cluster uses a slot.  If its node falls silent, another session takes the lock away, long before the node's
   other locks end.  The former user may still live, so it checks the slot's row before it sends changes or stores a position.
 - The row of a temporary slot without its lock, or of a slot without its database, counts as absent.  `dsdb.jobs.slot_watch` deletes it.
-- The changes of a slot commit at once, and are no part of the session's transaction.
+- The changes of a slot commit immediately, and are not part of the session's transaction.
 """
 
 import re
@@ -181,7 +181,7 @@ class Slots:
 
     @asynccontextmanager
     async def using(self, name: str) -> AsyncIterator[Slot]:
-        """Keep other sessions from a slot of this database that is not lost."""
+        """Lock a slot of this database, which must not be lost."""
         async with self._held(name) as slot:
             if slot.database_id != self.database_id:
                 raise ObjectNotInStateError(f'replication slot "{name}" was not created in this database')

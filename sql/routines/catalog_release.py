@@ -1,4 +1,4 @@
-"""Keeps routines from delaying others: lets other tasks run, releases the catalogue, and follows its changes.
+"""Lets a long routine release the catalogue, so that it delays no schema change, and follow its later versions.
 
 Invariants:
 - A statement releases the catalogue only when the lease covers its read timestamp.

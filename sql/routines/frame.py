@@ -1,4 +1,4 @@
-"""One call of a routine: all that the compiled body of any language can do.
+"""The frame of one call of a routine: the interface through which a body in any language reaches the database.
 
 Invariants:
 - A function that is not VOLATILE only reads, and sees the rows as the calling statement does.
@@ -36,7 +36,7 @@ NOTICE_CHARS_MAX = 32 << 20
 TURN_WORK = 5
 """The work of a turn of a loop, as `Pace` counts it."""
 TURNS_WITH_CATALOG_MAX = 10_000
-"""After so many turns of loops a statement releases the catalogue, so that it delays no schema change."""
+"""After this many turns of loops a statement releases the catalogue, so that it delays no schema change."""
 
 _TOO_MANY_NOTICES = Notice("the statement has sent too many notices, so further ones are dropped", "01000", "WARNING")
 

@@ -12,18 +12,19 @@ import trio
 
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import StatementTooComplexError
-from dsdb.sql.routines.frame import Frame, TriggerEvent
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.languages import Body, language_named
 from dsdb.sql.routines.security import own_settings
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
+from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.storage.datum import Datum
 
 DEPTH_MAX = 500
 """Calls within calls."""
 TASK_DEPTH = 6
-"""Each so many levels run in a task of their own, which begins with an empty stack."""
+"""Each group of this many levels runs in a task of its own, which begins with an empty stack."""
 BODY_BYTES_PER_CHAR = 200
 """Estimated memory of a compiled body."""
 CALL_WORK = 10

@@ -27,7 +27,7 @@ from dsdb.sql.session.settings.values import RoleIds, Settings
 from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.session_state import IDENTITY_SETTINGS, SessionState
 
-_OF_SESSION = (PrepareStatement, DeallocateStatement, DeclareStatement, CloseStatement, DiscardStatement)
+_SESSION_STATEMENTS = (PrepareStatement, DeallocateStatement, DeclareStatement, CloseStatement, DiscardStatement)
 
 
 @contextmanager
@@ -90,7 +90,7 @@ def restricted_to(owner_id: int, execution: Execution) -> Iterator[None]:
 def check_unrestricted(statement: ParsedStatement) -> None:
     """Refuse a nested statement that changes the state of the session.  Raises InsufficientPrivilegeError."""
     tree = statement.tree
-    if isinstance(tree, _OF_SESSION) or (isinstance(tree, ChannelStatement) and tree.verb != "NOTIFY"):
+    if isinstance(tree, _SESSION_STATEMENTS) or (isinstance(tree, ChannelStatement) and tree.verb != "NOTIFY"):
         raise _refusal(f"execute {statement.text.split(None, 1)[0].upper()}")
 
 

@@ -35,7 +35,7 @@ _RETRY_PAUSE_S = 0.002
 
 
 class IssuerRoute(Protocol):
-    """The way to the cluster's issuer (implemented by `dsdb.node.sequences`)."""
+    """The route to the cluster's issuer (implemented by `dsdb.node.sequences`)."""
 
     issuer: SequenceIssuer
     """That of this node, which serves only while the node holds the lease."""
@@ -163,11 +163,11 @@ class Sequences:
         self._blocks.pop(sequence.sequence_id, None)
 
     async def settle(self, sequence: SequenceDescriptor) -> Position:
-        """Store where a sequence stands and return that, so that it does not depend on options that are about to change."""
+        """Store and return the position of a sequence, so that it does not depend on options that are about to change."""
         return await self._ask(sequence, TakeRequest(counting_of(sequence), 0))
 
     async def position(self, sequence: SequenceDescriptor, past: Transaction | None = None) -> Position:
-        """Return where a sequence stands: after all values that statements have taken or nodes keep.  Raises PortError.
+        """Return the position of a sequence: after all values that statements have taken or nodes keep.  Raises PortError.
 
         past: reads at some time.  The position is then after all values of that time, and perhaps after some later ones.
         """

@@ -31,7 +31,7 @@ class OwnSequences:
         self._positions[sequence.sequence_id] = position
 
     def position(self, sequence: SequenceDescriptor) -> Position:
-        """Return where a sequence stands."""
+        """Return the position of a sequence."""
         return self._positions[sequence.sequence_id]
 
     def store(self, sequence: SequenceDescriptor, txn: Transaction) -> None:

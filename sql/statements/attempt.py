@@ -25,7 +25,7 @@ from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, check_
 from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
 from dsdb.sql.statements.audit import note_failure, note_statement
-from dsdb.sql.statements.executemany import NextRuns, may_run_together
+from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.storage.arrays import ShapedArray
@@ -75,7 +75,7 @@ async def run_attempt(
         formats = enter_formats(session.settings.formats)
         try:
             if session.next_runs and execution.is_in_block and may_run_together(statement, execution.services):
-                result = await NextRuns(cached, execution, last).run()
+                result = await ExecuteMany(cached, execution, last).run()
             else:
                 result = await cached.plan.run(execution)
             await finish_statement(cached, execution)
@@ -180,7 +180,7 @@ async def _fail(error: SqlError, execution: Execution, statement: ParsedStatemen
     finish_error(error, execution.catalog, execution.access)
     error.notices = [notice for notice in execution.attempt.notices if execution.session.shows(notice.severity)]
     audit = execution.services.audit
-    # A change at once that fails runs again in the usual way.
+    # A change in one commit that fails runs again with locks.
     if audit is not None and audit.is_on and not execution.is_replay and execution.exclusion is None:
         note_failure(audit, execution, statement, error)
 

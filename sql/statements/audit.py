@@ -1,4 +1,4 @@
-"""Tells the node's audit log what statements do: changes of roles, rights and schemas, and uses of tables that are marked.
+"""Writes statements to the node's audit log: changes of roles, rights and schemas, and uses of tables that are marked.
 
     ALTER TABLE t SET (audit = 'read, write')
 

@@ -1,4 +1,4 @@
-"""DISCARD, and the end of a session: removes what belongs to the session alone."""
+"""DISCARD, and the end of a session: removes the session's own objects."""
 
 from contextlib import suppress
 

@@ -24,7 +24,7 @@ from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.storage.datum import Datum
 
 _END_POLL_S = 0.05
-"""Time between two questions whether a session has ended."""
+"""Time between two checks whether a session has ended."""
 
 
 async def _set_config(execution: Execution, name: str | None, value: str | None, is_local: bool | None) -> str:

@@ -1,6 +1,6 @@
 """Runs an INSERT, UPDATE or DELETE for further parameters that the client has sent with it, as `executemany` does.
 
-    runs ─▶ parts, each with one request for its locks ─┬─ UPDATE and DELETE by key: many runs at once (`plans.point_runs`)
+    runs ─▶ parts, each with one request for its locks ─┬─ UPDATE and DELETE by key: a batch of runs (`plans.point_runs`)
                                                         └─ other statements, and after an error: run by run
 
 All runs share one plan, one check of the catalogue and one result.
@@ -29,11 +29,11 @@ from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.storage.datum import Datum
 
 SECONDS_MAX = 0.25
-"""No further part or single run begins after so much time, because in autocommit the rows stay locked until the last."""
+"""No further part or single run begins after this time, because in autocommit the rows stay locked until the last."""
 PAUSE_AFTER_S = 0.002
-"""Other tasks run after so much time."""
+"""Other tasks run after this time."""
 PART_RUNS_MAX = 256
-"""Runs whose rows are locked and read together.  So many rows fit into the transaction's value cache."""
+"""Runs whose rows are locked and read together.  This many rows fit into the transaction's value cache."""
 
 
 def may_run_together(statement: ParsedStatement, services: Services) -> bool:
@@ -42,7 +42,7 @@ def may_run_together(statement: ParsedStatement, services: Services) -> bool:
     return only_writes(statement) and (audit is None or not audit.is_on)
 
 
-class NextRuns:
+class ExecuteMany:
     """A statement's first run, and the session's `next_runs`.  statement_values: the end of the plan's parameters in every run."""
 
     def __init__(self, cached: CachedPlan, execution: Execution, statement_values: tuple[Datum, ...]) -> None:

@@ -80,7 +80,7 @@ from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
-from dsdb.sql.statements.transactions.one_commit_changes import run_at_once
+from dsdb.sql.statements.transactions.one_commit_changes import run_in_one_commit
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
 from dsdb.sql.text.scanner import masked
@@ -97,7 +97,7 @@ _PAUSE_SECONDS = 0.001
 _PAUSE_SECONDS_MAX = 0.1
 _SHOWS = re.compile(r"\s*show\b", re.IGNORECASE)
 """These statements have no effect, and must run to have their columns."""
-_OF_DISKS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
+_FULL_DISK_ERRORS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 """Errors that a full disk may cause."""
 
 
@@ -136,7 +136,7 @@ class StatementExecutor:
             else:
                 result = await self._attempts(session, statement, parameters)
             return result
-        except _OF_DISKS as error:
+        except _FULL_DISK_ERRORS as error:
             self._name_full_disks(error)
             if isinstance(error, UnknownOutcomeError):
                 session.locks.note_unknown_outcome()
@@ -184,7 +184,7 @@ class StatementExecutor:
             session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
         if may_run_at_once(statement) and self._services.catalogs.can_get_promises():
-            result = await run_at_once(self._transactions, session, statement, parameters)
+            result = await run_in_one_commit(self._transactions, session, statement, parameters)
             if result is not None:
                 return result
         if session.next_runs and self._may_commit_together(session, statement):
@@ -260,7 +260,7 @@ class StatementExecutor:
         """Return a cursor over the rows of a result, for a client that reads them in steps."""
         if result.rest is not None:
             return Cursor(result.columns, FetchedRows(result, self._services))
-        return Cursor(result.columns, self._services.waiting(as_batches(result), result.columns))
+        return Cursor(result.columns, self._services.holdable(as_batches(result), result.columns))
 
     async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement:
         """Return the types of a statement's parameters and the columns of its result, without running it.

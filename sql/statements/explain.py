@@ -100,7 +100,7 @@ class _Analysis:
         self.counts: dict[Operator, Counts] | None = None
 
     async def plan_stages(self, execution: Execution) -> None:
-        """Plan the stages of the queries that the engine would run at once, unless they depend on outer rows."""
+        """Plan the stages of the queries that the engine would run without a trial, unless they depend on outer rows."""
         for query in _first_in_engine(self._tree.root):
             if not query.is_correlated:
                 await self._choose(query, await stages_of(query, execution, {}), execution)
@@ -128,7 +128,7 @@ class _Analysis:
         strategy = await self._choose(query, plan, execution)
         stages, report, begun = self.stages[query], QueryReport(), time.perf_counter()
         result = await run_strategy(strategy.plan, execution, strategy, report)
-        if query is self._tree.in_engine and not self._tree.adds_numbers:
+        if query is self._tree.in_engine and not self._tree.adds_nextval:
             # No operator needs the result of a whole statement.
             rows, result = await _drained(result), Result("SELECT", columns=result.columns, rows=[])
         else:

@@ -71,7 +71,7 @@ from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
 from dsdb.sql.parse.transfer.changefeeds import FeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
-from dsdb.sql.replication.apply import StepPlan
+from dsdb.sql.replication.apply import ReplicationStepPlan
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
@@ -117,7 +117,7 @@ class StatementPlanner:
         self._descriptions = SizedCache[_Description](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
         """Of queries and writes.  Some drivers ask for it before each run."""
         self.needing_blocks: WeakSet[Plan] = WeakSet()
-        """Plans whose functions have needed a transaction block.  Their next runs begin one at once."""
+        """Plans whose functions have needed a transaction block.  Their next runs begin with one."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
@@ -202,7 +202,7 @@ class StatementPlanner:
 
 
 def _context_of(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> object:
-    """Return what a plan depends on besides its statement and the catalogue."""
+    """Return the dependencies of a plan besides its statement and the catalogue."""
     types = map(type_of_parameter, parameters)
     if type(statement.tree) is SetStatement:
         # Otherwise a session that switches between schemas would fill the cache with a plan for each pair of them.
@@ -296,7 +296,7 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
         case _ if isinstance(command, BackupCommand):
             return BackupPlan(command)
         case SubscriptionStatement() | ReplicationStep():
-            return StepPlan(command, binder) if isinstance(command, ReplicationStep) else SubscriptionPlan(command)
+            return ReplicationStepPlan(command, binder) if isinstance(command, ReplicationStep) else SubscriptionPlan(command)
         case LockStatement():
             return LockPlan(command, binder)
         case CopyStatement():

@@ -93,7 +93,7 @@ class ChangedResultError(FeatureNotSupportedError):
 
 
 class PreparedCall(msgspec.Struct, frozen=True, kw_only=True):
-    """What an EXECUTE runs.  columns: those that its result must have, None if any will do."""
+    """The statement that an EXECUTE runs.  columns: those that its result must have, None if any will do."""
 
     statement: ParsedStatement
     parameters: tuple[Parameter, ...]

@@ -21,7 +21,7 @@ from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statements import executor
-from dsdb.sql.statements.transactions.table_fences import closed_tables
+from dsdb.sql.statements.transactions.table_fences import fencing_tables
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import LocalDatabase, telling
 from tests.sql.test_ddl_transactions import Client, node_beside
@@ -347,7 +347,7 @@ def test_a_table_stays_closed_longer_than_the_time_limit_of_its_fence(monkeypatc
         [table] = catalog.tables(1)
 
         async def use() -> None:
-            async with closed_tables([table], b"owner", catalogs):
+            async with fencing_tables([table], b"owner", catalogs):
                 for _ in range(3):
                     store.clock = Timestamp(store.clock + from_milliseconds(FENCE_MS // 2))
                     limit = store.clock + from_milliseconds(FENCE_MS)

@@ -72,7 +72,7 @@ from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.postgres.reported_settings import reported_settings
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import type_oid
-from dsdb.sql.cursors.lazy_rows import lacking_rows
+from dsdb.sql.cursors.lazy_rows import pending_fetch
 from dsdb.sql.errors import (
     CharacterError,
     ObjectNotInStateError,
@@ -487,7 +487,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             # The transaction may have dropped its writes, which the remaining rows would then lack.
             raise failed_transaction()
         count = message.rows_max or sys.maxsize
-        if lacking_rows(portal.cursor, Way.FORWARD, count) is None:
+        if pending_fetch(portal.cursor, Way.FORWARD, count) is None:
             result = Result("SELECT", columns=portal.cursor.columns, batches=portal.cursor.forward(count))
         else:
             result = await self.run_statement(fetch_statement(message.portal, count), (), is_last=False)

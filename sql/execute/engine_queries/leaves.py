@@ -1,4 +1,4 @@
-"""Runs the leaves of a query and gathers their rows: all leaves at once, except those that need others first.
+"""Runs the leaves of a query and gathers their rows: all leaves concurrently, except those that need others first.
 
     semi-join        starts when the leaves whose keys restrict it are done                             (`GatherLeaves.semi_joins`)
     broadcast join   starts when the leaves that it joins are done, and gets their rows                 (`PartialQuery.broadcast`)
@@ -89,7 +89,7 @@ class _Gathering:
     async def _gather_caught(self, leaf: LeafPlan, scope: trio.CancelScope) -> None:
         try:
             await self._gather(leaf)
-        except Exception as error:  # the root of a task: handed to whoever waits, unwrapped
+        except Exception as error:  # the root of a task: handed to the waiting task, unwrapped
             self._failures.append(error)
             scope.cancel()
             return

@@ -44,7 +44,7 @@ LARGE_ROWS_MIN = 1_000_000
 THREAD_ROWS_MIN = 400_000
 """Rows that one thread filters, at least."""
 FEW_ROWS_MAX = 200
-"""Testing so many rows one by one takes less time than a query in the engine."""
+"""Testing this many rows one by one takes less time than a query in the engine."""
 PASSING_SHARE_MAX = 0.4
 """If more rows pass a filter, copying them costs more than it saves."""
 CONDITIONS_SHARE = 0.5

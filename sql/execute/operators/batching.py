@@ -1,4 +1,4 @@
-"""Runs an inner plan for many outer rows in step, so that all runs share their requests.
+"""Runs an inner plan for many outer rows in lockstep, so that all runs share their requests.
 
     run for row 1 ─ get(a) ─┐                 ┌─ scan(…) ─┐
     run for row 2 ─ get(b) ─┼─ get(a, b, c) ──┼─ scan(…) ─┼─ scan_many(…) ─▶ …
@@ -25,7 +25,7 @@ from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.table.table_rows import Row
 
 RUNS_MAX = 64
-"""Runs that are in step."""
+"""Runs that are in lockstep."""
 CALLS_MAX = 512
 """The same for runs that only call functions."""
 
@@ -43,12 +43,12 @@ class _Read(NamedTuple):
 
 @types.coroutine
 def suspend(message: object) -> Generator[object, Any, Any]:
-    """Pass a message to whoever drives the coroutine, and return the answer."""
+    """Pass a message to the driver of the coroutine, and return the answer."""
     return (yield message)
 
 
 class _BatchedReader:
-    """Implements `Reader` for runs that are in step."""
+    """Implements `Reader` for runs that are in lockstep."""
 
     def get(self, keys: Sequence[bytes]) -> Any:
         return suspend(_Read(_GET, keys))
@@ -61,14 +61,14 @@ BATCHED = _BatchedReader()
 
 
 def call_in_step(function: VectorFunction, run: Run, rows: Sequence[Row]) -> Awaitable[list[Any]]:
-    """Call a function for rows of arguments, together with those of the other runs if this one is in step."""
+    """Call a function for rows of arguments, together with those of the other runs if this one is in lockstep."""
     if run.reader is BATCHED:
         return suspend(_Read(function, rows))
     return call_for_rows(run.execution.services.engine.python, function, rows)
 
 
 async def fill_once(cache: dict[object, Any], key: object, run: Run, compute: Callable[[], Awaitable[Any]]) -> None:
-    """Put a missing value into a cache.  Of several runs in step the first computes it, and the others let their turns pass."""
+    """Put a missing value into a cache.  Of several runs in lockstep the first computes it, and the others wait for it."""
     pending = (fill_once, key)
     while pending in cache and run.reader is BATCHED:
         await BATCHED.get(())

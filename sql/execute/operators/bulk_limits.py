@@ -1,23 +1,23 @@
 """The numbers of rows that decide how a large write is done.
 
-Read them as attributes of this module, so that a test can lower them and take every way with few rows.
+Read them as attributes of this module, so that a test can lower them and take every path with few rows.
 """
 
 ROWS_ONE_BY_ONE_MAX = 2_048
 """A write of more rows of a query works on Arrow columns."""
 LOOKED_UP_KEYS_MAX = 10_000
-"""So many keys are looked up without a scan.  A transaction records these reads exactly, so writes between them are no conflict."""
+"""This many keys are looked up without a scan.  A transaction records these reads exactly, so writes between them are no conflict."""
 GATHER_ROWS = 65_536
 GATHER_BYTES = 16 << 20
 """Rows, or bytes of Arrow data, that are computed and sorted together, and written as some blocks."""
 ENTRIES_GATHERED = 8
-"""So many times as many index entries are sorted together.  They are small, and come in no order, so fewer need to wait in a file."""
+"""The factor for index entries that are sorted together.  They are small, and come in no order, so fewer need to wait in a file."""
 BLOCK_ROWS_MAX = 16_384
 BLOCK_BYTES_MAX = 8 << 20
 """Largest block, in rows and bytes of Arrow data.  Folding has the same limits."""
 BLOCK_ROWS_MIN = 2_048
 BLOCK_BYTES_MIN = 1 << 20
-"""Fewer rows are not worth a block, unless they have so many bytes."""
+"""Fewer rows are not worth a block, unless they have this many bytes."""
 PART_BLOCK_ROWS_MIN = 512
 """The same for a part of a schema change's work, which stays small beside writers."""
 SPAN_BYTES = 32 << 20

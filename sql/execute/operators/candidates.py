@@ -27,7 +27,7 @@ from dsdb.sql.table.table_rows import Row
 CANDIDATES_MIN = 32
 """Keys that a search looks for first, when fewer rows are wanted: most of the time some of them are free."""
 GROWTH = 8
-"""Each further search looks for so many times as many."""
+"""Each further search looks for more keys, by this factor."""
 
 
 class CompiledCandidates:

@@ -1,7 +1,7 @@
 """The engine as an operator, and the choice between the two executors when a query runs.
 
     Adaptive    by rows, within a budget ─┬─ it suffices      give the rows
-                                          └─ it is used up    drop them, run the query in the engine, and do so at once for some runs
+                                          └─ it is used up    drop them, run the query in the engine, and skip the trial for some runs
 
 So an estimate that is too low costs the budget, about one query in the engine, and less and less often.  One that is too high costs some
 runs in the engine, between which the row executor tries with a growing part of the budget.
@@ -32,26 +32,26 @@ from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row, rows_of
 
 ENGINE_RUNS_MAX = 64
-"""The row executor tries a query again after so many runs in the engine, at the latest."""
+"""The row executor tries a query again after this many runs in the engine, at the latest."""
 FULL_BUDGET_RUNS = 32
-"""A query that is expected to exceed its budget gets all of it only after so many runs in the engine, and a part after fewer."""
+"""A query that is expected to exceed its budget gets all of it only after this many runs in the engine, and a part after fewer."""
 RECHECK_COST = 1_000_000
 """The work that the row executor spends on a query in which the engine has met a bad value.  Most such errors are right."""
 EXPLAINING = "explaining"
 """Under EXPLAIN ANALYZE, the key in `Run.shared` of a function that runs the stages of a query and notes what they did."""
-_OF_VALUES = ("21", "22", "23", "0A")
+_VALUE_ERROR_CLASSES = ("21", "22", "23", "0A")
 """Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that the engine refuses."""
 
 
 class Trials:
-    """The row executor's tries at one query, for all sessions that share its plan."""
+    """The row executor's trials of one query, for all sessions that share its plan."""
 
     def __init__(self, adaptive: Adaptive, compile_: Compile) -> None:
         self._budget = adaptive.budget
         self.by_rows = compile_(adaptive.by_rows)
         self._is_unlikely = adaptive.is_unlikely
         self.engine_runs = adaptive.engine_runs
-        """How many of the next runs go to the engine at once."""
+        """How many of the next runs go straight to the engine."""
         self._failures = 0
         """Tries that have failed since the last success."""
 
@@ -108,7 +108,7 @@ async def _by_rows_instead(error: SqlError, query: EngineQuery, run: Run, compil
     """Run a query by rows after an error of the engine.  Raise that error if the row executor cannot do better."""
     is_doubtful = query.is_guarded or isinstance(error, FeatureNotSupportedError)
     is_forced = run.execution.session.settings["executor"] == Executor.ENGINE.value
-    if query.by_rows is None or not error.sqlstate.startswith(_OF_VALUES) or (is_forced and not is_doubtful):
+    if query.by_rows is None or not error.sqlstate.startswith(_VALUE_ERROR_CLASSES) or (is_forced and not is_doubtful):
         raise error
     try:
         found = await gathered(compile_(query.by_rows()), run.with_budget(ALL if is_doubtful else RECHECK_COST), query.results)
@@ -130,7 +130,7 @@ async def _keys(search: KeySearch, run: Run, compile_: Compile) -> tuple[bytes, 
         return None
     except SqlError as error:
         # The engine raises it too, if the query needs the row.
-        if error.sqlstate.startswith(_OF_VALUES):
+        if error.sqlstate.startswith(_VALUE_ERROR_CLASSES):
             return None
         raise
     places, key_of = list(map(search.plan.columns.index, search.key)), rows_of(search.table).key_of

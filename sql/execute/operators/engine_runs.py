@@ -34,7 +34,7 @@ PART_ROWS_MAX = 4_096
 """Rows of one part of a query's result, for callers that process the result in parts."""
 
 Keys: TypeAlias = Mapping[str, tuple[bytes, ...]]
-"""What the searches of a query have found, by input name (`LeafPlan.keys`)."""
+"""The keys that the searches of a query have found, by input name (`LeafPlan.keys`)."""
 
 
 async def stages_of(query: EngineQuery, execution: Execution, keys: Keys) -> SelectPlan:

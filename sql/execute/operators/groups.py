@@ -16,7 +16,7 @@ from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import Row, picker
 
-ROWS_AT_ONCE_MAX = 10_000
+INLINE_ROWS_MAX = 10_000
 """More rows are sorted or folded in a thread."""
 
 OfGroup: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Any]]
@@ -84,7 +84,7 @@ def compile_sort(sort: Sort, compile_: Compile) -> Producer:
     def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
         async def process(rows: Sequence[Row], values: Sequence[Row]) -> int:
             nonlocal wanted
-            numbers = await evaluate_in_thread(numbers_of, values) if len(rows) > ROWS_AT_ONCE_MAX else numbers_of(values)
+            numbers = await evaluate_in_thread(numbers_of, values) if len(rows) > INLINE_ROWS_MAX else numbers_of(values)
             wanted = await give(list(map(rows.__getitem__, numbers)), run, consume, wanted)
             return wanted
 
@@ -172,6 +172,6 @@ def compile_call(node: Scalar, columns: Sequence[str], compile_: Compile) -> OfG
         rows = rows if passing is None else await passing(rows, run)
         values = await arguments(rows, run)
         key_rows = list(map(keys_of, values)) if keys_of else await keys(rows, run) if order else ()
-        return await evaluate_in_thread(result, values, key_rows) if len(rows) > ROWS_AT_ONCE_MAX else result(values, key_rows)
+        return await evaluate_in_thread(result, values, key_rows) if len(rows) > INLINE_ROWS_MAX else result(values, key_rows)
 
     return evaluate

@@ -34,14 +34,14 @@ FIRST_ENTRIES = 3
 RARE_ROWS_MAX = 4_096
 """If the leaders among the first entries have no more rows, it does not pay to look for rarer ones."""
 TESTED_ROWS_MAX = 16
-"""So few candidates are tested at once.  Mostly they all match."""
+"""Up to this many candidates are tested without reading further entries.  Mostly they all match."""
 UNREAD_WEIGHT = 10.0
-"""An entry of which nothing was read is assumed to have so many times the rows of the leaders."""
+"""An entry of which nothing was read is assumed to have this many times the rows of the leaders."""
 ENTRIES_OF_ROW = 200
 ENTRIES_OF_SPAN = 1_000
-"""Reading so many keys of entries costs as much as reading and testing one row, and as beginning to read an entry."""
+"""Reading this many keys of entries costs as much as reading and testing one row, and as beginning to read an entry."""
 ENTRIES_OF_COST = 10
-"""Reading so many has a cost of 1."""
+"""Reading this many keys has a cost of 1."""
 DROPPED_SHARE_MIN = 0.1
 """Least share of the candidates that a further entry is expected to drop."""
 _AMONG_MIN = 0.25
@@ -56,7 +56,7 @@ class _Postings:
     def __init__(self, entries: _Entries, within: tuple[bytes, bytes | None]) -> None:
         self.entries = entries
         self._first, end = (entries, prefix_end(entries)) if isinstance(entries, bytes) else entries
-        """What its first keys begin with.  The name of a row follows that many bytes."""
+        """The prefix of its first keys.  The row's key follows that many bytes."""
         assert end is not None, "the keys of an index end"
         self.is_sorted = isinstance(entries, bytes)
         """Whether its keys are in the order of their rows."""

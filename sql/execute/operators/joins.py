@@ -19,7 +19,7 @@ from dsdb.sql.plan.tree.scalars import RUN_COST
 from dsdb.sql.table.table_rows import Row, picker
 
 MATCHES_MIN = 128
-"""If few rows are wanted, a row with so many matches is joined on its own, so that its inner plan can stop early."""
+"""If few rows are wanted, a row with this many matches is joined on its own, so that its inner plan can stop early."""
 
 
 def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
@@ -30,7 +30,7 @@ def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
     unmatched: list[Row] = [(None,) * len(join.inner.columns)] if join.kind is JoinKind.LEFT else []
 
     async def matches(most: int, row: Row, run: Run) -> list[Row] | None:
-        """Join one row; None if it may have more than so many matches."""
+        """Join one row; None if its matches may exceed the limit."""
         others = await collect(inner, run.with_arguments(arguments(row), after), most)
         return None if len(others) >= most else [row + other for other in others or unmatched]
 

@@ -35,7 +35,7 @@ def key_finder(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callabl
 
 
 def check_count(rows: int) -> None:
-    """Raise ProgramLimitError if a statement may not lock so many rows one by one."""
+    """Raise ProgramLimitError if a statement may not lock this many rows one by one."""
     if rows > LOCKED_ROWS_MAX:
         raise ProgramLimitError(
             f"a statement that locks more than {LOCKED_ROWS_MAX} rows with SKIP LOCKED or FOR KEY SHARE",

@@ -3,7 +3,7 @@
     lock and read all keys, without waiting ─┬─ granted ─▶ test the rows ─▶ release the keys without a matching row
                                              └─ refused ─▶ read without locks ─▶ test the rows ─▶ wait for the matching ones ─▶ test again
 
-So the usual case costs one request, and a statement never waits for a row that it would not change.  As in PostgreSQL, a row that stops
+So the common case costs one request, and a statement never waits for a row that it would not change.  As in PostgreSQL, a row that stops
 matching during the wait stays locked.  A serializable transaction keeps all these locks, because it has read the rows or their absence.
 """
 

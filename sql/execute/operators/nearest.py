@@ -37,7 +37,7 @@ from dsdb.storage.columnar.nearest.request import DEFAULT_MARGIN, Nearest
 from dsdb.storage.datum import Datum
 
 FILTERED_TIMES = 4
-"""A scan looks at first for so many times more rows than are wanted, if it has conditions that are no bounds."""
+"""A scan looks at first for this many times more rows than are wanted, if it has conditions that are no bounds."""
 GROWTH_MIN, GROWTH_MAX = 2, 16
 """Each further search looks for twice as many rows as seem necessary, within these factors."""
 COUNT_MAX = 1 << 60

@@ -1,4 +1,4 @@
-"""Calls nextval() for many rows at once, because a sequence needs a transaction for each request that its cache cannot serve."""
+"""Calls nextval() for a batch of rows, because a sequence needs a transaction for each request that its cache cannot serve."""
 
 from collections.abc import Awaitable, Sequence
 from typing import Any
@@ -33,16 +33,16 @@ def compile_next_values(numbered: NextValues, compile_: Compile) -> Producer:
     return produce
 
 
-def without_numbers(plan: Operator) -> Operator:
+def without_nextval(plan: Operator) -> Operator:
     """Return the engine's query below a plan that only adds values of sequences to its rows; any other plan as it is."""
     if isinstance(plan, Project) and isinstance(plan.source, NextValues) and all(map(column_of, plan.values)):
         return plan.source.source if isinstance(plan.source.source, Adaptive | EngineQuery) else plan
     return plan
 
 
-async def with_numbers(plan: Operator, found: pa.Table, run: Run) -> pa.Table:
-    """Turn all rows of `without_numbers(plan)` into those of the plan.  They stay in Arrow's form."""
-    if without_numbers(plan) is plan:
+async def with_nextval(plan: Operator, found: pa.Table, run: Run) -> pa.Table:
+    """Turn all rows of `without_nextval(plan)` into those of the plan.  They stay in Arrow's form."""
+    if without_nextval(plan) is plan:
         return found
     assert isinstance(plan, Project), plan
     assert isinstance(plan.source, NextValues), plan

@@ -3,7 +3,7 @@
     SELECT nextval('s'), id FROM t ORDER BY id          opening    reads all of  SELECT id FROM t ORDER BY id
                                                         a fetch    calls nextval() for its rows
 
-The plan is cut below the operators at its top that take one row at a time.  The lower part runs when the query is opened, so later
+The plan is split below the operators at its top that take one row at a time.  The lower part runs when the query is opened, so later
 statements do not change its rows.  The upper part runs within the statements that fetch.
 
 Invariants:
@@ -141,7 +141,7 @@ class RowsOnDemand:
         return not self._is_broken and (is_read or any(left <= 0 for left, _ in self._limits.values()))
 
     async def take(self, count: int, execution: Execution) -> list[Row]:
-        """Compute so many rows in a statement, unless they end before.  Raises SqlErrors."""
+        """Compute `count` rows in a statement, unless they end before.  Raises SqlErrors."""
         if self._is_broken:
             raise ObjectNotInStateError("the rest of the rows is lost: the query was stopped, or has failed")
         run = Run(execution.with_parameters(self._values), self._values, execution.txn, Meter(ALL, self._is_heavy, execution.attempt))

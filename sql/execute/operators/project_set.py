@@ -21,7 +21,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.storage.arrays import ShapedArray
 
 CHARS_PER_VALUE = 20
-"""A text that is taken apart counts as one value for so many characters."""
+"""A text that is taken apart counts as one value for this many characters."""
 
 
 def compile_project_set(project: ProjectSet, compile_: Compile) -> Producer:
@@ -66,7 +66,7 @@ class _CompiledProjectSet:
         return self._source(run, take, wanted)
 
     def _values(self, arguments: Row, awaited: Mapping[int, Sequence[Any]], run: Run, wanted: int) -> Iterator[Row]:
-        """Yield the values of all calls for one row, in step.  arguments: of all calls; awaited: the values of users' functions."""
+        """Yield the values of all calls for one row, in lockstep.  arguments: of all calls; awaited: the values of users' functions."""
         columns: list[Iterable[Any]] = []
         for at, (function, place) in enumerate(zip(self._functions, self._places)):
             given = arguments[place]

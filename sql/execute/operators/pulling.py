@@ -1,4 +1,4 @@
-"""Lets an operator take the rows of several sources in turns, although sources push their rows.
+"""Lets an operator pull the rows of several sources, although sources push their rows.
 
 A source runs as a coroutine that stops whenever it has a batch.  Whatever else it awaits passes through the task that pulls.
 

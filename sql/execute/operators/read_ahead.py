@@ -24,7 +24,7 @@ from dsdb.storage.encoding.lookups import Chain, KeyPart, Lookups, Step, given_c
 from dsdb.storage.errors import ValueRangeError
 
 SPAN_ROWS_MAX = 24
-"""An inner scan is read ahead if its span is expected to have at most so many rows."""
+"""An inner scan is read ahead if its span is expected to have at most this many rows."""
 SHARE_MIN = 0.25
 """If a scan's conditions are expected to keep a smaller share of several rows, the joins after it are not read ahead."""
 

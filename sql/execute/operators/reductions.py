@@ -21,10 +21,10 @@ from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import Row
 
-ROWS_AT_ONCE_MAX = 2_000
+INLINE_ROWS_MAX = 2_000
 """More rows are prepared in a thread, and reduced there unless a step must wait."""
 STATE_LENGTH = 200
-"""Copying a state of so many characters or items has a cost of 1."""
+"""Copying a state of this many characters or items has a cost of 1."""
 
 CompileScalar: TypeAlias = Callable[[Scalar, Sequence[str]], Callable[[Row, Run], Awaitable[Any]]]
 """Compiles a scalar over rows with some columns."""
@@ -53,7 +53,7 @@ class Reducer:
         items, *others = operands
         if items is None and self._reduction.is_quantified:
             return None
-        is_long = len(items or ()) > ROWS_AT_ONCE_MAX
+        is_long = len(items or ()) > INLINE_ROWS_MAX
         rows = await evaluate_in_thread(self._rows_of, items, others) if is_long else self._rows_of(items or (), others)
         return await self._result(await self._advanced(await self._start(run), rows, run), run)
 
@@ -94,8 +94,8 @@ class Reducer:
         """Return the state after some more rows."""
         if state is _UNSET and rows:
             state, rows = rows[0][0], rows[1:]
-        if self._immediate is not None and len(rows) > ROWS_AT_ONCE_MAX and not self._only_appends:
-            return await evaluate_in_thread(self._advanced_at_once, state, rows, run.values)
+        if self._immediate is not None and len(rows) > INLINE_ROWS_MAX and not self._only_appends:
+            return await evaluate_in_thread(self._advanced_nowait, state, rows, run.values)
         for at, row in enumerate(rows):
             if state is None and self._reduction.is_strict:
                 break
@@ -108,7 +108,7 @@ class Reducer:
             state = await self._step((state, *row), run)
         return state
 
-    def _advanced_at_once(self, state: Any, rows: Sequence[Row], parameters: Sequence[Any]) -> Any:
+    def _advanced_nowait(self, state: Any, rows: Sequence[Row], parameters: Sequence[Any]) -> Any:
         step, is_strict = self._immediate, self._reduction.is_strict
         assert step is not None, "the caller has checked it"
         for row in rows:

@@ -55,7 +55,7 @@ class Meter(msgspec.Struct, eq=False):
     """Size of the large values that the run has computed."""
 
     def expect(self, cost: int) -> None:
-        """Raise OverBudgetError at once if some work that is about to begin would."""
+        """Raise OverBudgetError in advance if some work would exceed the budget."""
         if cost > self.left:
             raise OverBudgetError
 
@@ -89,7 +89,7 @@ class Run(msgspec.Struct, eq=False):
         return Run(self.execution, self.values, self.reader, self.meter, self.shared, self.ctes)
 
     def with_budget(self, budget: int) -> "Run":
-        """Return the run of a trial, which raises OverBudgetError after so much work."""
+        """Return the run of a trial, which raises OverBudgetError after this much work."""
         return Run(self.execution, self.values, self.reader, Meter(budget, self.meter.is_heavy, self.meter.pace), self.shared, self.ctes)
 
     def with_arguments(self, arguments: Row, after: int) -> "Run":
@@ -117,7 +117,7 @@ def begin_run(execution: Execution) -> Run:
 Consumer: TypeAlias = Callable[[Sequence[Row]], Awaitable[int]]
 Producer: TypeAlias = Callable[[Run, Consumer, int], Awaitable[int]]
 RowsFrom: TypeAlias = Callable[[Run, int, int], Awaitable[Sequence[Row]]]
-"""Returns the next rows of a query of WITH to a reader that has had so many, and wants so many more; none at its end."""
+"""Returns the next rows of a query of WITH, given how many rows its reader has had and how many more it wants; none at its end."""
 
 
 class Collected(msgspec.Struct, eq=False):

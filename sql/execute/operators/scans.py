@@ -36,7 +36,7 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span, key_after
 
 FILTERED_ROWS_MIN = 32
-"""A scan whose conditions keep few rows reads at least so many at first."""
+"""A scan whose conditions keep few rows reads at least this many at first."""
 MARGIN_ROWS_MAX = 32
 """Rows that the first request reads beyond an estimate."""
 BATCHED_ROWS_MAX = 64
@@ -45,7 +45,7 @@ SPAN_ROWS_MIN = 16
 """Least share of a batch for each of several spans."""
 SPANS_AT_ONCE = 64
 BYTES_OF_ROW = 256
-"""So many bytes of values cost as much as a row."""
+"""This many bytes of values cost as much as a row."""
 
 _ReadNext: TypeAlias = Callable[[list[Any], int, Run], Awaitable[tuple[list[bytes], list[Any]]]]
 _value_of = itemgetter(1)
@@ -60,7 +60,7 @@ def compile_scan(scan: Scan, compile_: Compile, count_read: Callable[[int], None
 
 
 def compile_read_present(present: ReadPresent, compile_: Compile) -> Producer:
-    """Compile a read of the present.  So access that a deleted row gave ends at once, as after REVOKE."""
+    """Compile a read of the present.  So access that a deleted row gave ends immediately, as after REVOKE."""
     source = compile_(present.source)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
@@ -84,7 +84,7 @@ class _CompiledScan:
     def __init__(self, scan: Scan, compile_: Compile, count_read: Callable[[int], None] | None) -> None:
         self._scan, self._count_read = scan, count_read
         self._entries = rows_of(scan.access.table)
-        """The codec of what lies in the spans."""
+        """The codec of the rows or entries in the spans."""
         self._rows = rows_of(scan.table)
         self._decode = (self._entries if scan.is_covering else self._rows).decoder(scan.wanted)
         self._row_key = None if scan.index is None or scan.is_covering else picker(scan.index.row_key)

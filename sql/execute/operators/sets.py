@@ -207,7 +207,7 @@ def compile_recursive_union(union: RecursiveUnion, compile_: Compile) -> Produce
             if state.newest is before:
                 state.newest = made = state.seen.new(made, list(map(key_of, made))) if union.is_distinct else made
             else:
-                made = []  # another run that is in step with this one was first
+                made = []  # another run that is in lockstep with this one was first
             wanted = await consume(made)
         return wanted
 

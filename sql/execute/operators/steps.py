@@ -38,7 +38,7 @@ Step: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
 
 
 def _immediate(work: Work, long_work: Work, is_long: LongValuesTest | None) -> Step:
-    """Return a step that does some work at once, or in another form in a thread."""
+    """Return a step that does some work on the event loop, or in another form in a thread."""
 
     async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
         if run.meter.is_heavy or (is_long is not None and is_long(rows, run.values)):

@@ -17,7 +17,7 @@ from dsdb.sql.bind.call_clauses import FrameEnd, WindowFrame, bare_call, filter_
 from dsdb.sql.errors import NullNotAllowedError
 from dsdb.sql.errors.values import FrameOffsetError, NthValueError, NtileError
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited, reducer_of
-from dsdb.sql.execute.operators.groups import ROWS_AT_ONCE_MAX, in_runs, sorted_key, sorter
+from dsdb.sql.execute.operators.groups import INLINE_ROWS_MAX, in_runs, sorted_key, sorter
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import equality_key, projecting
 from dsdb.sql.functions.registry import Fold
@@ -27,7 +27,7 @@ from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import Row
 
 FOLDED_ROWS = 8
-"""Folding so many rows has a cost of 1."""
+"""Folding this many rows has a cost of 1."""
 _WHAT = "the rows of a window need"
 
 Frame: TypeAlias = tuple[range, ...]
@@ -69,7 +69,7 @@ def compile_window(window: Window, compile_: Compile) -> Producer:
         async def compute(rows: Sequence[Row], values: Sequence[Row], given: int) -> int:
             """Give the rows after the first ones.  Return the size of the last partition."""
             nonlocal wanted
-            parts = await evaluate_in_thread(partitions, rows, values) if len(rows) > ROWS_AT_ONCE_MAX else partitions(rows, values)
+            parts = await evaluate_in_thread(partitions, rows, values) if len(rows) > INLINE_ROWS_MAX else partitions(rows, values)
             for part in parts:
                 if wanted > 0:
                     results = zip(*[await call(part, run) for call in calls])
@@ -171,7 +171,7 @@ async def _folded(fold: Fold, values: Sequence[Row | None], frames: Sequence[Fra
         rows = [row for places in frame for row in values[places.start : places.stop] if row is not None]
         if run.meter.spend(1 + sum(map(len, frame)) // FOLDED_ROWS):
             await run.pause()
-        found += [await evaluate_in_thread(fold, rows) if len(rows) > ROWS_AT_ONCE_MAX else fold(rows)] * len(list(same))
+        found += [await evaluate_in_thread(fold, rows) if len(rows) > INLINE_ROWS_MAX else fold(rows)] * len(list(same))
     return found
 
 

@@ -24,7 +24,7 @@ from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.plans.row_policy import RowPolicy
 from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
 from dsdb.sql.execute.writes.column_casts import BatchConverter, of_row
-from dsdb.sql.execute.writes.step_forms import Phase, Steps
+from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
@@ -44,9 +44,9 @@ class Load:
         self._columns = [target.table.columns[at] for at in positions]
         self._policy = RowPolicy(target.table, binder) if changed is None and binder.access.is_filtered(target.table) else None
         self._bound = bind_load(target, binder, positions, changed=changed, policy_names=self._policy.columns if self._policy else ())
-        self._compiled: tuple[CompiledWrite, Steps] | None = None
+        self._compiled: tuple[CompiledWrite, WriteSteps] | None = None
 
-    def compiled(self, execution: Execution) -> tuple[CompiledWrite, Steps]:
+    def compiled(self, execution: Execution) -> tuple[CompiledWrite, WriteSteps]:
         """Return the write and its steps.  The sub-queries of a policy are planned for each run."""
         if self._compiled is None or self._policy is not None:
             write, scalars, given = self._bound

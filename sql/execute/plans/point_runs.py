@@ -1,9 +1,9 @@
-"""Runs an UPDATE or DELETE by primary key for many lists of parameters at once.
+"""Runs an UPDATE or DELETE by primary key for a batch of parameter lists.
 
     keys of all runs ─▶ lock and read them with one request ─▶ slice by slice: evaluate run by run ▸ write ▸ check foreign keys
 
 The result is that of single runs, because a run depends only on the rows that it names, and finds them as the earlier runs have left them.
-So each step must be a function of one row and its run's parameters, or must be able to join runs (`Step.joins_runs`).
+So each step must be a function of one row and its run's parameters, or must be able to join runs (`WriteStep.joins_runs`).
 
 Invariants:
 - A slice in which anything fails is undone, and no later one runs.  The caller finds the failing run by running them one by one.
@@ -38,7 +38,7 @@ Run: TypeAlias = tuple[Sequence[Datum], Sequence[bytes]]
 
 
 class PointRuns:
-    """An UPDATE or DELETE whose runs may be able to run at once."""
+    """An UPDATE or DELETE whose runs may form batches."""
 
     def __init__(self, change: KeyedChange) -> None:
         before, self._store = change.steps.cut(Phase.STORE)

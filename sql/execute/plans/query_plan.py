@@ -23,7 +23,7 @@ from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
-from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
+from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
 from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
@@ -46,9 +46,9 @@ from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row
 
 LIMITED_ROWS_MAX = 2
-"""A routine that wants at most so many rows of a query gets a plan with a LIMIT."""
+"""A routine that wants at most this many rows of a query gets a plan with a LIMIT."""
 TREES_MAX = 12
-"""Trees of a query for different values of its parameters.  The one that was used least recently gives way."""
+"""Trees of a query for different values of its parameters.  The least recently used one is evicted."""
 
 _TreeKey: TypeAlias = tuple[str, bool, bool, bool, bool]
 
@@ -71,8 +71,8 @@ class CompiledTree:
 
     def __init__(self, query: WholeQuery, options: Options) -> None:
         self.root, self.statistics, self.assumptions, self.names = plan_tree(query, options)
-        root = without_numbers(self.root)
-        self.adds_numbers = root is not self.root
+        root = without_nextval(self.root)
+        self.adds_nextval = root is not self.root
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
         self.in_engine = root.in_engine if isinstance(root, Adaptive) else root if isinstance(root, EngineQuery) else None
         self.by_rows = compile_operator(root) if self.in_engine is None else None
@@ -181,8 +181,8 @@ class QueryPlan:
             if self.is_reading:
                 await execution.check_and_release_catalog()
             execution.release_catalog()
-        if tree.adds_numbers:
-            return await self._numbered(tree, run)
+        if tree.adds_nextval:
+            return await self._result_with_nextval(tree, run)
         if tree.by_rows is not None:
             found = await gathered(tree.by_rows, run, self.columns)
             if isinstance(found, list):
@@ -210,7 +210,7 @@ class QueryPlan:
         return await self._result(execution, is_statement=True)
 
     async def first_part(self, execution: Execution, count: int) -> Result:
-        """Run it for a reader that takes so many rows first.  The result has all rows, or the first ones and the `rest`."""
+        """Run it for a reader that takes `count` rows first.  The result has all rows, or the first ones and the `rest`."""
         if self._needs_values:
             await self.fetch_values(execution)
         is_single = (self._known_tree(execution) or await self.tree(execution)).root.estimate.is_single
@@ -235,15 +235,15 @@ class QueryPlan:
         cut = known[2]
         return None if cut is None else await RowsOnDemand.open(cut, begin_run(execution))
 
-    async def _numbered(self, tree: CompiledTree, run: Run) -> Result:
+    async def _result_with_nextval(self, tree: CompiledTree, run: Run) -> Result:
         """Run a query to its end, and then add the values of nextval() to all its rows."""
-        assert tree.in_engine is not None, "as `without_numbers` checks"
+        assert tree.in_engine is not None, "as `without_nextval` checks"
         rows = None if tree.trials is None else await tree.trials.rows(run)
         if rows is None:
             result = await engine_result(tree.in_engine, run, run.execution, compile_operator)
         else:
             result = Result("", columns=tree.in_engine.results, rows=rows)
-        found = await with_numbers(tree.root, await table_of(result, run.execution), run)
+        found = await with_nextval(tree.root, await table_of(result, run.execution), run)
         return self._of_table(pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns)))
 
     async def fetch_values(self, execution: Execution) -> None:

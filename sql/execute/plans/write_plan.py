@@ -26,7 +26,7 @@ class WritePlan(QueryPlan):
         super().__init__(query)
         self.is_reading = True
         self.write = None if query.modify is None else write_of(query.modify)
-        """What the statement itself does; None for a query."""
+        """The command of the statement itself; None for a query."""
         self.command = "SELECT" if self.write is None else "INSERT 0" if self.write.command == INSERT else self.write.command.upper()
         """The command tag without its number."""
         self._is_returning = self.write is None or self.write.is_returning
@@ -35,7 +35,7 @@ class WritePlan(QueryPlan):
 
     @cached_property
     def point_runs(self) -> PointRuns | None:
-        """Runs the statement for many lists of parameters at once, if it allows that."""
+        """Runs the statement for a batch of parameter lists, if it allows that."""
         return runs if isinstance(self.keyed, KeyedChange) and (runs := PointRuns(self.keyed)).is_possible else None
 
     async def run(self, execution: Execution) -> Result:

@@ -40,7 +40,7 @@ RUNS_BYTES_MAX = 8 << 30
 BLOCKS_IN_FLIGHT_MAX = 4
 """Blocks that are encoded or sent at a time.  They take some 30 MB."""
 GATHERED_TIMES = 4
-"""An ingest takes so many times the memory of the rows that it gathers: also for their sorted copy, and for the blocks in flight."""
+"""An ingest takes this many times the memory of the rows that it gathers: also for their sorted copy, and for the blocks in flight."""
 
 SingleRows: TypeAlias = Callable[[Ordered], Awaitable[None]]
 """Stores rows that are in no block."""

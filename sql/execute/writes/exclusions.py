@@ -52,7 +52,7 @@ async def check_exclusions(changed: ChangedKeys, deferred: ChangedKeys | None, e
 
 
 async def check_deferred_exclusions(deferred: ChangedKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
-    """Check the deferred rows, except those of constraints that go on waiting.  Raises ExclusionViolationError.
+    """Check the deferred rows, except those of constraints that stay deferred.  Raises ExclusionViolationError.
 
     They stay noted for COMMIT, because a rollback to a savepoint may bring back a row that conflicts.
     """

@@ -59,9 +59,9 @@ from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
 
 SPANS_SCANNED_MAX = 8
-"""Up to so many spans are read by the transaction itself, and more by a stage."""
+"""Up to this many spans are read by the transaction itself, and more by a stage."""
 CHILDREN_LOCKED_MAX = 64
-"""A serializable action locks up to so many rows before it changes them."""
+"""A serializable action locks up to this many rows before it changes them."""
 PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 """Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
 KEYS_READ_MAX = 4_096
@@ -139,7 +139,7 @@ async def _after_join(reference: Reference, removed: Sequence[RemovedRows], exec
 
 
 async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
-    """Check the deferred foreign keys, except those that go on waiting.  Raises ForeignKeyViolationError.
+    """Check the deferred foreign keys, except those that stay deferred.  Raises ForeignKeyViolationError.
 
     They stay noted for COMMIT, because a rollback to a savepoint may remove what satisfies them now.
     """

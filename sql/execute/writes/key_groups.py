@@ -31,7 +31,7 @@ T = TypeVar("T")
 Places: TypeAlias = npt.NDArray[np.int64]
 
 SORTED_TIMES = 3
-"""Sorting takes so many times the memory of its rows."""
+"""Sorting takes this many times the memory of its rows."""
 
 
 class KeyGroups(NamedTuple):
@@ -81,7 +81,7 @@ class KeySorter:
             await _file_work(_add_run, runs, gathered)
 
     async def groups(self, keys_max: int) -> AsyncGenerator[KeyGroups, None]:
-        """Yield all groups, with at most so many keys at a time.  Raises DiskFullError."""
+        """Yield all groups, with at most this many keys at a time.  Raises DiskFullError."""
         if self._runs is not None:
             await self._spill()
         for span in [None] * bool(self._gathered) if self._runs is None else self._runs.spans(bulk_limits.SPAN_BYTES):

@@ -2,7 +2,7 @@
 
 They serve a write with one action whose scalars need no plan, and give their rows to the same steps as `mutate`.
 
-Not here: many runs of such a statement at once (`point_runs`).
+Not here: batches of runs of such a statement (`point_runs`).
 """
 
 from collections.abc import Sequence

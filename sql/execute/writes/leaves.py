@@ -22,7 +22,7 @@ from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
-from dsdb.sql.execute.writes.step_forms import Phase, Steps
+from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.locks.lock_rows import table_lock
@@ -35,13 +35,13 @@ LEAVES_MAX = 2_048
 
 
 class LeafSteps(Protocol):
-    """What this module needs of a `CompiledWrite`."""
+    """The part of `CompiledWrite` that this module needs."""
 
     write: Write
     triggers: TableTriggers | None
     positions: frozenset[int]
 
-    def later_steps(self, action: Action, *, is_move: bool = False) -> Steps:
+    def later_steps(self, action: Action, *, is_move: bool = False) -> WriteSteps:
         """See `CompiledWrite.later_steps`."""
 
 
@@ -49,7 +49,7 @@ _CompiledT = TypeVar("_CompiledT", bound=LeafSteps)
 
 
 class Leaf(Generic[_CompiledT]):
-    """The write to one leaf.  lookups: what binding it has found in the catalogue."""
+    """The write to one leaf.  lookups: its dependencies in the catalogue."""
 
     def __init__(self, compiled: _CompiledT, tree: PartitionTree, row_id: tuple[Numbered, ...], lookups: RecordingCatalog) -> None:
         self.compiled, self.table, self.lookups, self._row_id = compiled, compiled.write.table, lookups, row_id
@@ -58,7 +58,7 @@ class Leaf(Generic[_CompiledT]):
         """Returns the leaf's row for one of the partitioned table."""
         own = {place: at for at, place in enumerate(self.places)}
         self._back = picker([own.get(place, len(own)) for place in range(len(tree.table.columns))])
-        self._steps: dict[tuple[int, str], tuple[Steps, Steps]] = {}
+        self._steps: dict[tuple[int, str], tuple[WriteSteps, WriteSteps]] = {}
         self.checked: Callable[[], Catalog | None] = lambda: None
         """The latest version of the catalogue that it is known to serve."""
 
@@ -73,7 +73,7 @@ class Leaf(Generic[_CompiledT]):
         numbered = self._row_id if command == INSERT else ()
         return msgspec.structs.replace(self.compiled.write.actions[number], command=command, numbered=numbered)
 
-    def steps(self, number: int, command: str) -> tuple[Steps, Steps]:
+    def steps(self, number: int, command: str) -> tuple[WriteSteps, WriteSteps]:
         """Return the steps that complete the rows of an action, and the others.  command: another than the action's for rows that move."""
         if (number, command) not in self._steps:
             is_move = command == DELETE and self.compiled.write.actions[number].command == UPDATE

@@ -1,4 +1,4 @@
-"""Finds the rows that refer to many removed keys by a join.  Whatever needs a closer look goes to `foreign_keys`, as single keys.
+"""Finds the rows that refer to many removed keys by a join.  Keys that need further checks go to `foreign_keys`, as single keys.
 
     removed keys ─▶ join them with one scan of the child ─┬─ NO ACTION, RESTRICT ───────▶ the keys that rows refer to
                                                           └─ CASCADE, SET NULL ─────────▶ these rows
@@ -26,7 +26,7 @@ from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.keys import Span, key_after
 
 SCANNED_ROWS_PER_KEY = 500
-"""A scan reads so many rows in the time that the search for one key in an index takes."""
+"""A scan reads this many rows in the time that the search for one key in an index takes."""
 JOINED_BYTES = 64 << 20
 """Rows of the child that are joined with the removed keys at a time."""
 

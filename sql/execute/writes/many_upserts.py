@@ -32,8 +32,8 @@ from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeyGroups, KeySorter, Places, keys_in_pieces
 from dsdb.sql.execute.writes.on_conflict import OnConflict, RepeatedKeyError
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX, lock_in_order
-from dsdb.sql.execute.writes.step_forms import Phase, Steps
-from dsdb.sql.execute.writes.stored_rows import Stored, stored_rows
+from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
+from dsdb.sql.execute.writes.stored_rows import StoredRows, stored_rows
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ports.transactions import LockStrength, StatementRetryError
 from dsdb.sql.resources.memory_budget import HeldRows
@@ -71,7 +71,7 @@ class ManyUpserts:
         self._sought = [each for each in self._arbiters if not (each.is_primary and self._rows.key_columns()[0].hidden)]
         """Without the index of row ids, which are always new."""
         self._update = conflict.update
-        self._make_update, self._store_update = (conflict.update or Steps(())).cut(Phase.STORE)
+        self._make_update, self._store_update = (conflict.update or WriteSteps(())).cut(Phase.STORE)
         self._schema = arrow_schema([ResultColumn(f"c{at}", column.type) for at, column in enumerate(self._columns)])
 
     async def write(self, found: pa.Table, give: Callable[[Sequence[Row]], object]) -> None:
@@ -136,7 +136,7 @@ class ManyUpserts:
                 async for groups in parts:
                     yield groups
 
-    async def _existing(self, arbiter: IndexEntries, keys: list[bytes]) -> AsyncGenerator[Stored, None]:
+    async def _existing(self, arbiter: IndexEntries, keys: list[bytes]) -> AsyncGenerator[StoredRows, None]:
         """Yield the rows that have some keys of an arbiter.  For DO NOTHING, only their places count."""
         statement, runner = self._writing.statement, self._execution.services.runner
         async with aclosing(stored_rows(arbiter.rows, keys, runner, statement.txn, keys_only=self._update is None)) as parts:
@@ -149,7 +149,7 @@ class ManyUpserts:
         in_order = np.array([places[key] for key in row_keys], np.int64)
         async with aclosing(stored_rows(self._rows, row_keys, runner, statement.txn)) as parts:
             async for stored in parts:
-                yield Stored(in_order[stored.places], stored.rows)
+                yield StoredRows(in_order[stored.places], stored.rows)
 
     # ---- DO NOTHING ----
 
@@ -202,7 +202,7 @@ class ManyUpserts:
         if repeated is not None:
             raise repeated
 
-    async def _update_rows(self, groups: KeyGroups, stored: Stored, updates: _Updates) -> list[int]:
+    async def _update_rows(self, groups: KeyGroups, stored: StoredRows, updates: _Updates) -> list[int]:
         """Decide on the proposed rows that meet some stored ones.  Return the place of an updating one that another follows, if any."""
         places, owners = groups.rows_of(stored.places)
         numbers, *excluded = [column.take(places) for column in groups.columns]

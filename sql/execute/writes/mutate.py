@@ -33,7 +33,7 @@ from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
 from dsdb.sql.execute.writes.on_conflict import OnConflict
 from dsdb.sql.execute.writes.routed_conflicts import RoutedConflict
 from dsdb.sql.execute.writes.source_rows import SourceRows
-from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, Steps
+from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing, writes_of
 from dsdb.sql.plan.operators import Mutate
@@ -50,7 +50,7 @@ _NO_ACTION = -1
 class _Action(NamedTuple):
     command: str
     condition: Condition
-    steps: Steps
+    steps: WriteSteps
 
 
 class _Mutating(Writing, eq=False, kw_only=True):
@@ -87,7 +87,7 @@ class _Mutation:
         if write.conflict is not None:
             insert = self._actions[0].steps
             self._conflict = OnConflict(mutate, compiled, insert) if compiled.leaves is None else RoutedConflict(compiled.leaves, insert)
-        parts: list[Steps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
+        parts: list[WriteSteps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
         parts += [] if self._conflict is None else [self._conflict]
         self._has_columns = bool(given) and not write.returns_versions and all(part.has_columns for part in parts)
         self._is_row_by_row = any(part.is_row_by_row for part in parts)

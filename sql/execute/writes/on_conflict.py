@@ -23,7 +23,7 @@ from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.matching_rows import lock_ahead
 from dsdb.sql.execute.writes.exclusions import ExclusionArbiter
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
-from dsdb.sql.execute.writes.step_forms import Phase, Steps
+from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import StatementWrites, Writing, writes_of
 from dsdb.sql.plan.operators import Mutate, Values
@@ -40,7 +40,7 @@ from dsdb.sql.table.writer import IndexEntries, RowFunction
 from dsdb.storage.datum import Datum
 
 UPSERTED_ROWS_LOCKED_MAX = 64
-"""A serializable DO UPDATE locks up to so many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
+"""A serializable DO UPDATE locks up to this many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
 
 
 class RepeatedKeyError(CardinalityViolationError):
@@ -57,7 +57,7 @@ class RepeatedKeyError(CardinalityViolationError):
 class OnConflict:
     """The compiled ON CONFLICT of a write, and its row form.  The column form is `many_upserts`."""
 
-    def __init__(self, mutate: Mutate | None, compiled: CompiledWrite, insert: Steps) -> None:
+    def __init__(self, mutate: Mutate | None, compiled: CompiledWrite, insert: WriteSteps) -> None:
         """mutate: None for a leaf."""
         write = compiled.write
         assert write.conflict is not None, "the write has the clause"

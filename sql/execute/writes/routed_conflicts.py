@@ -10,7 +10,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.writes.leaves import Leaf, Leaves
 from dsdb.sql.execute.writes.on_conflict import OnConflict
 from dsdb.sql.execute.writes.routing import check_stays, stays, within_bounds
-from dsdb.sql.execute.writes.step_forms import Phase, Steps
+from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
@@ -23,7 +23,7 @@ class RoutedConflict:
 
     has_columns = False
 
-    def __init__(self, leaves: Leaves[CompiledWrite], insert: Steps) -> None:
+    def __init__(self, leaves: Leaves[CompiledWrite], insert: WriteSteps) -> None:
         self._leaves = leaves
         self.propose, rest = insert.cut(Phase.COMPLETE)
         self.is_row_by_row = rest.is_row_by_row

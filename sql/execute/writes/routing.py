@@ -31,7 +31,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.leaves import Leaf, Leaves
-from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Rows, Steps
+from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Rows, WriteSteps
 from dsdb.sql.execute.writes.writing import Spooled, Writing
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -131,7 +131,7 @@ class Route(ColumnStep):
             check_stays(self._leaves, leaf, rows[0])
         return await self._finished(leaf, rest, olds, rows, part)
 
-    async def _finished(self, leaf: Leaf[Any], steps: Steps, olds: Rows, rows: Rows, part: Writing) -> Rows:
+    async def _finished(self, leaf: Leaf[Any], steps: WriteSteps, olds: Rows, rows: Rows, part: Writing) -> Rows:
         assert part.whole is not None, "a part"
         rows = await steps.rows(olds, rows, part) if rows else rows
         part.whole.waiting[part] = None

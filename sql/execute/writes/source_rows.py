@@ -27,7 +27,7 @@ from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.locks import unrecorded_run
-from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
+from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.operators.steps import Step
 from dsdb.sql.execute.writes.key_groups import KeySorter
@@ -47,7 +47,7 @@ SEARCHES_MAX = 20
 """Searches whose rows a weaker statement locks.  Each one after the first can meet only rows that others have changed since."""
 
 LISTED_TIMES = 50
-"""Rows of short literals take up to so many times the memory of their text."""
+"""Rows of short literals take up to this many times the memory of their text."""
 
 SENT_ROWS = object()
 """In `Run.shared`: the table that replaces the VALUES of an INSERT."""
@@ -60,7 +60,7 @@ class SourceRows:
 
     def __init__(self, mutate: Mutate, compile_: Compile, changing: Step | None = None) -> None:
         self._changing = changing
-        source = without_numbers(mutate.source)
+        source = without_nextval(mutate.source)
         self._adds_numbers = source is not mutate.source
         self._mutate = mutate
         self._compile = compile_
@@ -100,7 +100,7 @@ class SourceRows:
                 result = await engine_result(self._in_engine, run, execution, self._compile)
             else:
                 result = Result("", columns=self._in_engine.results, rows=rows)
-            found = await with_numbers(self._mutate.source, await table_of(result, execution), run)
+            found = await with_nextval(self._mutate.source, await table_of(result, execution), run)
         except NumericOutOfRangeError:
             if self._by_rows is None or self._mutate.write.command == INSERT:
                 raise

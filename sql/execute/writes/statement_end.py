@@ -1,4 +1,4 @@
-"""The end of a statement that has written rows, and of its transaction: works off their queues (`connection.trigger_queue`).
+"""The end of a statement that has written rows, and of its transaction: processes their queues (`dsdb.sql.session.state.trigger_queue`).
 
 Invariants:
 - Foreign keys, with all their actions, EXCLUDE and deferrable unique keys come before the first AFTER trigger.  So the transition tables
@@ -22,7 +22,7 @@ from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.trigger_queue import Constraint, DeferredQueue, Event
 
 PAUSE_EVENTS = 32
-"""Other tasks run after so many events."""
+"""Other tasks run after this many events."""
 _TAG = "SET CONSTRAINTS"
 _NOT_IN_BLOCK = Notice("SET CONSTRAINTS can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
 

@@ -46,7 +46,7 @@ class Phase(enum.IntEnum):
     STORE = enum.auto()
 
 
-class Step:
+class WriteStep:
     """A step with only a row form.  It sets `compute`, or defines `rows`."""
 
     compute: Callable[[Row, Sequence[Datum]], Row] | None = None
@@ -63,7 +63,7 @@ class Step:
         return [compute(row, values) for row in rows]
 
 
-class ColumnStep(Step, ABC):
+class ColumnStep(WriteStep, ABC):
     """A step with both forms."""
 
     has_columns = True
@@ -73,22 +73,22 @@ class ColumnStep(Step, ABC):
         """Do the same as `rows` for an Arrow batch."""
 
 
-class Steps:
+class WriteSteps:
     """The steps of one action, or some adjacent ones.  Its methods raise SqlErrors and PortError."""
 
-    def __init__(self, listed: Sequence[tuple[Phase, Step]]) -> None:
+    def __init__(self, listed: Sequence[tuple[Phase, WriteStep]]) -> None:
         self._listed = listed
         self.steps = [step for _, step in listed]
         self.has_columns = all(isinstance(step, ColumnStep) and step.has_columns for step in self.steps)
         self.is_row_by_row = any(step.is_row_by_row for step in self.steps)
 
-    def cut(self, phase: Phase) -> "tuple[Steps, Steps]":
+    def cut(self, phase: Phase) -> "tuple[WriteSteps, WriteSteps]":
         """Return the steps before a phase, and the others."""
         count = sum(own < phase for own, _ in self._listed)
-        return Steps(self._listed[:count]), Steps(self._listed[count:])
+        return WriteSteps(self._listed[:count]), WriteSteps(self._listed[count:])
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        """Run the row forms for one slice, or for one row if `is_row_by_row`.  See `Step.rows`."""
+        """Run the row forms for one slice, or for one row if `is_row_by_row`.  See `WriteStep.rows`."""
         for step in self.steps:
             if step.compute is not None and len(rows) == 1:
                 rows = (step.compute(rows[0], writing.run.values),)

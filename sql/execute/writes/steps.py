@@ -34,7 +34,7 @@ from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
 from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.leaves import Leaves
 from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
-from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, Rows, Scalars, Step, Steps
+from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, Rows, Scalars, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
@@ -50,7 +50,7 @@ from dsdb.sql.types.sql_type import BIGINT
 
 
 class CompiledWrite:
-    """What the actions of a write share.
+    """The context that the actions of a write share.
 
     scalars: those that it refers to by number; compile_: None if none of them must wait; shares_table, calls_volatile: as of `Mutate`.
     """
@@ -69,19 +69,19 @@ class CompiledWrite:
         self.positions = write.rules.with_generated(assigned) if assigned else frozenset()
         """Of the columns that its updates may change."""
 
-    def steps(self, action: Action, given: Sequence[ResultColumn]) -> Steps:
+    def steps(self, action: Action, given: Sequence[ResultColumn]) -> WriteSteps:
         """Compile an action over rows with some columns, which begin with the old row unless the action inserts."""
-        return Steps(() if action.command == NOTHING else list(self._listed(action, given)))
+        return WriteSteps(() if action.command == NOTHING else list(self._listed(action, given)))
 
-    def later_steps(self, action: Action, *, is_move: bool = False) -> Steps:
+    def later_steps(self, action: Action, *, is_move: bool = False) -> WriteSteps:
         """Compile an action over whole rows that have been led to this leaf.  is_move: it deletes them here, for another leaf."""
         numbered = [(Phase.PROPOSE, _Number(each, self.write.table)) for each in action.numbered if action.command == INSERT]
-        return Steps([*numbered, *self._later(action, is_move=is_move)])
+        return WriteSteps([*numbered, *self._later(action, is_move=is_move)])
 
     def _of_leaf(self, write: Write) -> "CompiledWrite":
         return CompiledWrite(write, self._scalars, self._compile, shares_table=self._shares_table, calls_volatile=self._calls_volatile)
 
-    def _listed(self, action: Action, given: Sequence[ResultColumn]) -> Iterator[tuple[Phase, Step]]:
+    def _listed(self, action: Action, given: Sequence[ResultColumn]) -> Iterator[tuple[Phase, WriteStep]]:
         write, triggers, command = self.write, self.triggers, action.command
         # No expression of the user may see a row that the policies hide.
         for check in action.old_checks:
@@ -99,7 +99,7 @@ class CompiledWrite:
         if triggers is not None and triggers.queues_rows:
             yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=False)
 
-    def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, Step]]:
+    def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, WriteStep]]:
         write, triggers, command = self.write, self.triggers, action.command
         # Triggers see the defaults and numbers.  They may change any value, so all checks follow them.
         if triggers is not None and command in triggers.before_row:
@@ -114,7 +114,7 @@ class CompiledWrite:
             yield Phase.CHECK, _Constraints(write.rules, write.target)
         if command != DELETE and write.bounds is not None:
             yield Phase.CHECK, _WithinBounds(write, write.bounds)
-        # WITH CHECK OPTION follows the table's constraints, and does not concern a row that ON CONFLICT turns away.
+        # WITH CHECK OPTION follows the table's constraints, and does not concern a row that ON CONFLICT skips.
         for check in action.view_checks:
             yield Phase.CHECK_VIEW, _Require(self.scalars([check.scalar], self.columns), check.error)
         if write.table.is_view:
@@ -196,7 +196,7 @@ class _Number(ColumnStep):
         return rows.set_column(self._position, rows.schema.field(self._position), converted)
 
 
-class _BeforeTriggers(Step):
+class _BeforeTriggers(WriteStep):
     """Fires the BEFORE or INSTEAD OF triggers for a row."""
 
     is_row_by_row = True
@@ -289,7 +289,7 @@ class _WithinBounds(_OfRules):
 # ---- Storing them ----
 
 
-class _Count(Step):
+class _Count(WriteStep):
     """Counts the rows of a view, whose triggers have written in its place."""
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
@@ -328,7 +328,7 @@ class _Store(ColumnStep):
             writing.deleted_count += rows
 
 
-class _Show(Step):
+class _Show(WriteStep):
     """Shows each row to the statement's other writes of the table, which must leave it alone, or to its volatile functions."""
 
     def __init__(self, command: str, *, to_writes: bool, to_functions: bool) -> None:
@@ -363,7 +363,7 @@ class _ForeignKeys(ColumnStep):
         return rows
 
 
-class _Moved(Step):
+class _Moved(WriteStep):
     """Queues the referenced keys of rows that leave their leaf.  It gets the new rows, so that foreign keys see an update."""
 
     def __init__(self, references: TableReferences) -> None:
@@ -424,7 +424,7 @@ class _Exclusion(ColumnStep):
         return rows
 
 
-class _AfterTriggers(Step):
+class _AfterTriggers(WriteStep):
     """Queues the AFTER triggers for rows, and the rows of transition tables."""
 
     def __init__(self, triggers: TableTriggers, command: str, *, is_row_by_row: bool) -> None:

@@ -25,12 +25,12 @@ from dsdb.storage.encoding.row_arrow import arrow_type
 from dsdb.storage.keys import Span, key_after
 
 SCANNED_ROWS_PER_KEY = 16
-"""A lookup costs about as much as scanning so many rows, and making their keys."""
+"""A lookup costs about as much as scanning this many rows, and making their keys."""
 MATCHED_ROWS_MAX = 16_384
 """Scanned rows whose keys are made between two checkpoints."""
 
 
-class Stored(NamedTuple):
+class StoredRows(NamedTuple):
     """Some rows.  places: of their keys, among the wanted ones."""
 
     places: npt.NDArray[np.int64]
@@ -39,7 +39,7 @@ class Stored(NamedTuple):
 
 async def stored_rows(
     table: TableRows, keys: Sequence[bytes], runner: StageRunner, txn: Transaction, *, keys_only: bool = False
-) -> AsyncGenerator[Stored, None]:
+) -> AsyncGenerator[StoredRows, None]:
     """Yield the rows at some distinct, ascending keys, in any order.  keys_only: only the columns of the key.  Raises PortError."""
     if not keys:
         return
@@ -48,7 +48,7 @@ async def stored_rows(
         for begin in range(0, len(keys), CHECKED_KEYS_MAX):
             values = await txn.get(keys[begin : begin + CHECKED_KEYS_MAX])
             if found := {at: value for at, value in enumerate(values, begin) if value is not None}:
-                yield Stored(np.array(list(found), np.int64), table.decode_batch(list(found.values())).select(positions))
+                yield StoredRows(np.array(list(found), np.int64), table.decode_batch(list(found.values())).select(positions))
         return
     schema = pa.schema([pa.field(f"c{at}", arrow_type(table.layout.columns[at])) for at in positions])
     place_of, stage = dict(zip(keys, range(len(keys)))), LeafStage(scan=table.scan(positions, schema.names, spans=(span,)))
@@ -59,7 +59,7 @@ async def stored_rows(
                 scanned = table.keys_of([rows.column(f"c{at}") for at in table.key_positions])
                 places = np.fromiter(map(place_of.get, scanned, repeat(-1)), np.int64, len(scanned))
                 if (is_wanted := places >= 0).any():
-                    yield Stored(places[is_wanted], rows.filter(is_wanted))
+                    yield StoredRows(places[is_wanted], rows.filter(is_wanted))
                 await trio.lowlevel.checkpoint()
 
 

@@ -32,13 +32,12 @@ from dsdb.sql.functions.search.conversion import to_tsvector
 from dsdb.sql.plan.operators import Operator
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
-from dsdb.sql.routines.frame import TriggerEvent
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs, inputs_of
 from dsdb.sql.session.state.result import Result
-from dsdb.sql.session.state.trigger_queue import Event, Transition
+from dsdb.sql.session.state.trigger_queue import Event, Transition, TriggerEvent
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.text.names import name_parts
 from dsdb.sql.types.search.configurations import REGCONFIG, built_in_configuration

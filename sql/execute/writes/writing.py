@@ -44,7 +44,7 @@ class _StoreError(Exception):
 
 
 class LaterWrite(Protocol):
-    """Batches that wait until all have come."""
+    """A write that buffers its batches until the last one."""
 
     async def add(self, olds: pa.RecordBatch | None, rows: pa.RecordBatch, leaf_ids: Numbers) -> None:
         """Keep a batch, given the leaf of each row."""
@@ -99,7 +99,7 @@ class Writing(msgspec.Struct, eq=False):
     _added_keys: set[bytes] = set()
     """Unique keys of the rows that it has inserted without reading them."""
     _is_watched: bool = False
-    """Whether a trigger has run statements.  Then each row is stored at once, so that its error comes before the next trigger."""
+    """Whether a trigger has run statements.  Then each row is stored immediately, so that its error comes before the next trigger."""
 
     async def fire_before(self, triggers: TableTriggers, command: str, old: Row | None, new: Row | None) -> Row | None:
         """Fire the BEFORE or INSTEAD OF triggers for a row.  Return the row to write or delete; None to skip it."""

@@ -128,7 +128,7 @@ class Activation:
             return text_printer(type_)(value)
 
 
-Step = Callable[[Activation], Awaitable[Jump | None]]
+CompiledStatement = Callable[[Activation], Awaitable[Jump | None]]
 """Runs a statement, or several."""
 
 

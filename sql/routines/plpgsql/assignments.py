@@ -9,7 +9,7 @@ from dsdb.sql.functions.arrays.subscripts import OMITTED, item_at, with_item, wi
 from dsdb.sql.functions.extensions.hstore import with_key
 from dsdb.sql.functions.json.editing import with_member
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.plpgsql.activation import Activation, Step, Typed
+from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, Typed
 from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.scopes import Reference, Scope
 from dsdb.sql.routines.plpgsql.variables import check_assignable, converted, nulls_of, reader_of, reference_target
@@ -25,7 +25,7 @@ class _Subscript(NamedTuple):
     is_slice: bool
 
 
-def compile_assignment(statement: syntax.Assignment, scope: Scope) -> Step:
+def compile_assignment(statement: syntax.Assignment, scope: Scope) -> CompiledStatement:
     """Compile an assignment."""
     variable, fields = scope.reference(statement.target)
     check_assignable(variable, statement.target)

@@ -14,8 +14,8 @@ from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
 from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.parse.plpgsql.statements import parse_program
-from dsdb.sql.routines.frame import Frame, TriggerEvent
-from dsdb.sql.routines.plpgsql.activation import RETURN, Activation, SetRows, Step
+from dsdb.sql.routines.frame import Frame
+from dsdb.sql.routines.plpgsql.activation import RETURN, Activation, CompiledStatement, SetRows
 from dsdb.sql.routines.plpgsql.declarations import is_supported
 from dsdb.sql.routines.plpgsql.queries import in_time
 from dsdb.sql.routines.plpgsql.returns import has_implicit_result, outputs_of
@@ -23,6 +23,7 @@ from dsdb.sql.routines.plpgsql.scopes import Level, Scope, Unit
 from dsdb.sql.routines.plpgsql.statements import compile_block
 from dsdb.sql.routines.plpgsql.variables import opened
 from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, TRIGGER, VOID, SqlType, array_of
 from dsdb.storage.arrays import make_array
@@ -51,7 +52,7 @@ class _Compiled(NamedTuple):
 
     name: str
     unit: Unit
-    step: Step
+    step: CompiledStatement
     values: list[Any]
     input_slots: list[int]
     of_trigger: list[tuple[int, Callable[[TriggerEvent], Any]]]

@@ -4,7 +4,7 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.errors import SqlError, SqlSyntaxError
 from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Step, has_extra_check
+from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, CompiledStatement, has_extra_check
 from dsdb.sql.routines.plpgsql.queries import Query, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Scope
 from dsdb.sql.routines.plpgsql.variables import Target, check_assignable, nulls_of, reference_target, row_target
@@ -18,7 +18,7 @@ def _count_rows(result: Result) -> int:
     return len(result.rows or ()) if result.row_count is None else result.row_count
 
 
-def compile_command(statement: syntax.Command, scope: Scope) -> Step:
+def compile_command(statement: syntax.Command, scope: Scope) -> CompiledStatement:
     """Compile a statement in SQL, or EXECUTE."""
     if statement.into is not None:
         return _with_into(statement, statement.into, scope)
@@ -37,7 +37,7 @@ def compile_command(statement: syntax.Command, scope: Scope) -> Step:
     return command
 
 
-def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> Step:
+def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> CompiledStatement:
     query, assign, prints_parameters = query_of(statement.query, scope), row_target(into.targets, scope), scope.unit.prints_parameters
     is_static = isinstance(query, Query)
 
@@ -74,7 +74,7 @@ def _wrong_count(count: int, *, is_static: bool) -> SqlError:
     return condition_error("too_many_rows", "query returned more than one row", hint=hint)
 
 
-def compile_perform(statement: syntax.Perform, scope: Scope) -> Step:
+def compile_perform(statement: syntax.Perform, scope: Scope) -> CompiledStatement:
     """Compile PERFORM."""
     query = Query(statement.query, scope)
 
@@ -85,7 +85,7 @@ def compile_perform(statement: syntax.Perform, scope: Scope) -> Step:
     return perform
 
 
-def compile_call(statement: syntax.Call, scope: Scope) -> Step:
+def compile_call(statement: syntax.Call, scope: Scope) -> CompiledStatement:
     """Compile CALL, which assigns the procedure's outputs to the variables that were given for them."""
     query = Query(statement.query, scope)
 
@@ -114,7 +114,7 @@ def _output_targets(statement: syntax.Call, procedure: RoutineDescriptor, scope:
     return targets
 
 
-def compile_end_transaction(statement: syntax.EndTransaction) -> Step:
+def compile_end_transaction(statement: syntax.EndTransaction) -> CompiledStatement:
     """Compile COMMIT or ROLLBACK."""
 
     async def end_transaction(run: Activation) -> None:

@@ -5,13 +5,13 @@ from itertools import count
 
 import pyarrow as pa
 
-from dsdb.sql.cursors.lazy_rows import lacking_rows
-from dsdb.sql.cursors.statements import fetched
+from dsdb.sql.cursors.lazy_rows import pending_fetch
+from dsdb.sql.cursors.statements import fetch_rows
 from dsdb.sql.errors import DatatypeMismatchError, NullNotAllowedError, SqlSyntaxError
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
-from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Step
-from dsdb.sql.routines.plpgsql.queries import Expression, Query, Source, query_of, row_type_of_result
+from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, CompiledStatement
+from dsdb.sql.routines.plpgsql.queries import Expression, Query, RowSource, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import CursorQuery, Scope, Variable
 from dsdb.sql.routines.plpgsql.variables import check_assignable, nulls_of, row_target, variable_target
 from dsdb.sql.rows.result_columns import rows_of_batch
@@ -33,7 +33,7 @@ def cursor_variable(name: syntax.Name, scope: Scope) -> Variable:
     return variable
 
 
-def _opener(variable: Variable, query: Source, is_scrollable: bool | None) -> Opener:
+def _opener(variable: Variable, query: RowSource, is_scrollable: bool | None) -> Opener:
     async def open_cursor(run: Activation) -> str:
         cursors, name = run.frame.use_cursors(), run.values[variable.slot]
         if name is None:
@@ -85,7 +85,7 @@ def _in_order(cursor: syntax.Name, bound: CursorQuery, arguments: Sequence[synta
     return [given[name] for name in names]
 
 
-def compile_open(statement: syntax.Open, scope: Scope) -> Step:
+def compile_open(statement: syntax.Open, scope: Scope) -> CompiledStatement:
     """Compile OPEN."""
     variable = cursor_variable(statement.cursor, scope)
     if statement.query is None:
@@ -109,9 +109,9 @@ def _name_in(run: Activation, variable: Variable) -> str:
 
 
 async def _fetched(run: Activation, cursor: Cursor, way: Way, distance: int) -> AsyncIterator[pa.RecordBatch]:
-    if (compute := lacking_rows(cursor, way, distance)) is not None:
+    if (compute := pending_fetch(cursor, way, distance)) is not None:
         await run.frame.within_statement(compute)
-    return await fetched(cursor, way, distance)
+    return await fetch_rows(cursor, way, distance)
 
 
 async def fetch_row(run: Activation, cursor: Cursor, way: Way, distance: int) -> Row | None:
@@ -120,7 +120,7 @@ async def fetch_row(run: Activation, cursor: Cursor, way: Way, distance: int) ->
     return rows[0] if rows else None
 
 
-def compile_fetch(statement: syntax.Fetch, scope: Scope) -> Step:
+def compile_fetch(statement: syntax.Fetch, scope: Scope) -> CompiledStatement:
     """Compile FETCH or MOVE."""
     variable = cursor_variable(statement.cursor, scope)
     factor = None if statement.factor is None else Expression(statement.factor, scope)
@@ -142,7 +142,7 @@ def compile_fetch(statement: syntax.Fetch, scope: Scope) -> Step:
     return fetch
 
 
-def compile_close(statement: syntax.Close, scope: Scope) -> Step:
+def compile_close(statement: syntax.Close, scope: Scope) -> CompiledStatement:
     """Compile CLOSE."""
     variable = cursor_variable(statement.cursor, scope)
 

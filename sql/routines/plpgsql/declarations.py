@@ -17,7 +17,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.plpgsql.activation import Activation, Step, extra_check
+from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, extra_check
 from dsdb.sql.routines.plpgsql.queries import Expression, Query
 from dsdb.sql.routines.plpgsql.scopes import CursorQuery, Level, Scope, Variable
 from dsdb.sql.routines.plpgsql.variables import variable_target
@@ -29,7 +29,7 @@ NAMES_MAX = 2_000
 _parsed_type = lru_cache(maxsize=256)(parse_type)
 
 
-def compile_declarations(declarations: tuple[syntax.Declaration, ...], scope: Scope) -> tuple[list[Step], Scope]:
+def compile_declarations(declarations: tuple[syntax.Declaration, ...], scope: Scope) -> tuple[list[CompiledStatement], Scope]:
     """Return the steps that give the variables their first values, and the scope after them."""
     steps = []
     for declaration in declarations:
@@ -83,7 +83,7 @@ def _declaring(scope: Scope, name: syntax.Name, variable: Variable) -> Scope:
     return scope.with_name(word, variable)
 
 
-def _initializer(variable: Variable, default: Expression | None, line: int) -> Step:
+def _initializer(variable: Variable, default: Expression | None, line: int) -> CompiledStatement:
     assign, place = variable_target(variable), f" line {line} during statement block local variable initialization"
     slot, type_ = variable.slot, variable.type
     first = None if variable.cursor is None else variable.name

@@ -18,7 +18,7 @@ from dsdb.sql.errors import ArraySubscriptError, DatatypeMismatchError, InvalidP
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.routines.frame import no_query
-from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Jump, Step
+from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, CompiledStatement, Jump
 from dsdb.sql.routines.plpgsql.cursors import bound_opener, cursor_variable, fetch_row
 from dsdb.sql.routines.plpgsql.queries import Expression, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Level, Scope
@@ -27,10 +27,10 @@ from dsdb.sql.types.sql_type import BOOL, INT, RECORD
 from dsdb.storage.arrays import firsts_of, lengths_of, make_array
 
 Turns = Callable[[Activation], AsyncGenerator[None, None]]
-CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], Step]
+CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], CompiledStatement]
 
 
-def compile_loop(statement: syntax.Loop, scope: Scope, compile_body: CompileBody) -> Step:
+def compile_loop(statement: syntax.Loop, scope: Scope, compile_body: CompileBody) -> CompiledStatement:
     """Compile any loop."""
     level = Level(statement.label, is_loop=True)
     turns, inner = _turns(statement.head, scope.entering(level))
@@ -181,7 +181,7 @@ def _over_array(head: syntax.OverArray, scope: Scope) -> Turns:
     return turns
 
 
-def compile_exit(statement: syntax.Exit, scope: Scope) -> Step:
+def compile_exit(statement: syntax.Exit, scope: Scope) -> CompiledStatement:
     """Compile EXIT or CONTINUE."""
     jump = _jump_of(statement, scope)
     condition = None if statement.condition is None else Expression(statement.condition, scope)

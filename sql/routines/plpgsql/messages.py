@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dsdb.sql.errors import NullNotAllowedError, SqlError, SqlSyntaxError
 from dsdb.sql.errors.conditions import RaisedError, codes_of, condition_error, is_sqlstate
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.plpgsql.activation import Activation, Step
+from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement
 from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.scopes import Scope
 from dsdb.sql.routines.plpgsql.variables import scalar_target
@@ -38,7 +38,7 @@ async def _raise_again(run: Activation) -> None:
     raise run.described
 
 
-def compile_raise(statement: syntax.Raise, scope: Scope) -> Step:
+def compile_raise(statement: syntax.Raise, scope: Scope) -> CompiledStatement:
     """Compile RAISE."""
     if statement.condition is None and not statement.pieces and not statement.options:
         return _raise_again
@@ -76,7 +76,7 @@ def _error_of(level: str, given: dict[str, str]) -> SqlError:
     return error
 
 
-def compile_assert(statement: syntax.Assert, scope: Scope) -> Step:
+def compile_assert(statement: syntax.Assert, scope: Scope) -> CompiledStatement:
     """Compile ASSERT."""
     condition = Expression(statement.condition, scope)
     message = None if statement.message is None else Expression(statement.message, scope)
@@ -89,7 +89,7 @@ def compile_assert(statement: syntax.Assert, scope: Scope) -> Step:
     return check
 
 
-def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> Step:
+def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> CompiledStatement:
     """Compile GET DIAGNOSTICS."""
     items = [(scalar_target(name, scope), item) for name, item in statement.items]
 

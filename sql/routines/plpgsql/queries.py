@@ -40,7 +40,7 @@ def row_type_of_result(result: Result | Cursor) -> SqlType:
     return row_of([column.name for column in result.columns], [column.type for column in result.columns])
 
 
-class Source(ABC):
+class RowSource(ABC):
     """SQL that a statement of the body runs."""
 
     @abstractmethod
@@ -107,7 +107,7 @@ async def _within(run: Activation, line: str | None, work: Awaitable[T]) -> T:
         run.sql = None
 
 
-class Query(Source):
+class Query(RowSource):
     """A statement that is written in the body."""
 
     def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", is_cursor: bool = False) -> None:
@@ -222,7 +222,7 @@ def _parse_dynamic(text: str, is_cursor: bool) -> tuple[NestedStatement, ...]:
 _parse_short = lru_cache(maxsize=256)(_parse_dynamic)
 
 
-class DynamicQuery(Source):
+class DynamicQuery(RowSource):
     """`EXECUTE text USING values`.  The text may have any number of statements, and the last one gives the result."""
 
     def __init__(self, dynamic: syntax.Dynamic, scope: Scope, *, is_cursor: bool) -> None:
@@ -247,7 +247,7 @@ class DynamicQuery(Source):
         return last
 
 
-def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope, *, is_cursor: bool = False) -> Source:
+def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope, *, is_cursor: bool = False) -> RowSource:
     """Compile a statement in SQL, or EXECUTE."""
     if isinstance(written, syntax.Sql):
         return Query(written, scope, is_cursor=is_cursor)

@@ -5,7 +5,7 @@ from typing import Any
 
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, RETURN, Activation, Jump, Step
+from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, RETURN, Activation, CompiledStatement, Jump
 from dsdb.sql.routines.plpgsql.queries import Expression, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Scope, Unit
 from dsdb.sql.routines.plpgsql.variables import converted, nulls_of, opened
@@ -25,7 +25,7 @@ def has_implicit_result(unit: Unit) -> bool:
     return routine.returns_set or routine.is_procedure or bool(unit.outputs) or unit.call.result == VOID
 
 
-def compile_return(statement: syntax.Return, scope: Scope) -> Step:
+def compile_return(statement: syntax.Return, scope: Scope) -> CompiledStatement:
     """Compile RETURN or RETURN NEXT."""
     if statement.is_next:
         return _return_next(statement, scope)
@@ -115,7 +115,7 @@ def _check_returns_set(statement: syntax.Return | syntax.ReturnQuery, unit: Unit
         raise DatatypeMismatchError(f"cannot use RETURN {what} in a non-SETOF function", position=statement.offset + 1)
 
 
-def _return_next(statement: syntax.Return, scope: Scope) -> Step:
+def _return_next(statement: syntax.Return, scope: Scope) -> CompiledStatement:
     unit, result = scope.unit, scope.unit.call.result
     _check_returns_set(statement, unit, "NEXT")
     if unit.outputs and statement.value is not None:
@@ -137,7 +137,7 @@ def _return_next(statement: syntax.Return, scope: Scope) -> Step:
     return return_next
 
 
-def compile_return_query(statement: syntax.ReturnQuery, scope: Scope) -> Step:
+def compile_return_query(statement: syntax.ReturnQuery, scope: Scope) -> CompiledStatement:
     """Compile RETURN QUERY."""
     _check_returns_set(statement, scope.unit, "QUERY")
     query, result_type = query_of(statement.query, scope), scope.unit.call.result

@@ -60,12 +60,12 @@ class Level:
 
 
 class Unit:
-    """What the parts of one body share."""
+    """The state that the parts of one body share."""
 
     def __init__(self, call: RoutineCall, conflict: str, prints_parameters: bool | None) -> None:
         self.call = call
         self.conflict = conflict
-        """What a name means that is a variable and a column: error, use_variable or use_column."""
+        """How to resolve a name that is both a variable and a column: error, use_variable or use_column."""
         self.prints_parameters = prints_parameters
         """Its option #print_strict_params."""
         self.types: list[SqlType] = []

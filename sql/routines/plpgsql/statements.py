@@ -13,7 +13,7 @@ from dsdb.sql.errors.conditions import codes_of, condition_error
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.frame import is_catchable
 from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns
-from dsdb.sql.routines.plpgsql.activation import Activation, Jump, Step
+from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, Jump
 from dsdb.sql.routines.plpgsql.assignments import compile_assignment
 from dsdb.sql.routines.plpgsql.declarations import compile_declarations
 from dsdb.sql.routines.plpgsql.queries import Expression
@@ -32,9 +32,9 @@ _LOOP_TITLES = {
 }
 
 
-def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -> Step:
+def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -> CompiledStatement:
     """Compile statements that run one after the other."""
-    steps: list[tuple[str, Step]] = []
+    steps: list[tuple[str, CompiledStatement]] = []
     for statement in statements:
         scope.unit.line = statement.line
         title, step = _compile(statement, scope)
@@ -50,7 +50,7 @@ def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -
     return run_all
 
 
-def _pausing(step: Step, number: int) -> Step:
+def _pausing(step: CompiledStatement, number: int) -> CompiledStatement:
     """Return a step of a list.  In a long list, some first let other tasks run."""
 
     async def pause_first(run: Activation) -> Jump | None:
@@ -60,8 +60,8 @@ def _pausing(step: Step, number: int) -> Step:
     return step if (number + 1) % _STEPS_PER_PAUSE else pause_first
 
 
-def _compile(statement: syntax.Statement, scope: Scope) -> tuple[str, Step]:
-    """Compile a statement.  Also return what the contexts of errors call it."""
+def _compile(statement: syntax.Statement, scope: Scope) -> tuple[str, CompiledStatement]:
+    """Compile a statement.  Also return its name for the contexts of errors."""
     match statement:
         case syntax.Block():
             return "statement block", compile_block(statement, scope)
@@ -109,7 +109,7 @@ def _title_of_loop(head: syntax.LoopHead) -> str:
     return _LOOP_TITLES[type(head)]
 
 
-def compile_block(block: syntax.Block, scope: Scope) -> Step:
+def compile_block(block: syntax.Block, scope: Scope) -> CompiledStatement:
     """Compile a block."""
     level = Level(block.label)
     initializers, inner = compile_declarations(block.declarations, scope.entering(level))
@@ -134,7 +134,7 @@ def _matches(codes: Sequence[str], sqlstate: str) -> bool:
     return is_other or sqlstate in codes or f"{sqlstate[:2]}000" in codes
 
 
-def _with_handlers(body: Step, handlers: Sequence[syntax.Handler], scope: Scope) -> Step:
+def _with_handlers(body: CompiledStatement, handlers: Sequence[syntax.Handler], scope: Scope) -> CompiledStatement:
     state, message = [scope.unit.variable(name, TEXT, is_constant=True) for name in ("sqlstate", "sqlerrm")]
     scope = scope.with_name(state.name, state).with_name(message.name, message)
     compiled = [(handler.codes, compile_statements(handler.body, scope)) for handler in handlers]
@@ -160,7 +160,7 @@ def _with_handlers(body: Step, handlers: Sequence[syntax.Handler], scope: Scope)
     return run_guarded
 
 
-def _compile_choice(statement: syntax.Choice, scope: Scope) -> Step:
+def _compile_choice(statement: syntax.Choice, scope: Scope) -> CompiledStatement:
     conditions, inner = [branch.condition for branch in statement.branches], scope
     subject = None if statement.subject is None else Expression(statement.subject, scope)
     if subject is not None:

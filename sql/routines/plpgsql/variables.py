@@ -77,7 +77,7 @@ async def converted(run: Activation, value: Any, source: SqlType, target: SqlTyp
 
 
 def _fitted(run: Activation, types: Sequence[SqlType], row: Sequence[Any], count: int) -> list[Typed]:
-    """Return so many values of a row, with NULL for those that it lacks."""
+    """Return this many values of a row, with NULL for those that it lacks."""
     if len(types) != count:
         hint = "Make sure the query returns the exact list of columns."
         error = DatatypeMismatchError("number of source and target fields in assignment does not match", hint=hint)

@@ -15,10 +15,11 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.python_sources import digest_of, source_of, vector_function
 from dsdb.sql.python.messages import Call, Check
 from dsdb.sql.resources.memory_budget import HeldRows
-from dsdb.sql.routines.frame import Frame, TriggerEvent
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.python.conversation import call_in_worker, check_in_worker
 from dsdb.sql.routines.python.values import from_python, shape_of, to_python
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType
 from dsdb.storage.datum import Datum
@@ -40,7 +41,7 @@ async def check_vector_function(routine: RoutineDescriptor, execution: Execution
 
 
 class VectorBody:
-    """A function of plpyarrow, for a single row.  Queries call it for many at once."""
+    """A function of plpyarrow, for a single row.  Queries call it for batches."""
 
     def __init__(self, call: RoutineCall) -> None:
         self._function = vector_function(call)

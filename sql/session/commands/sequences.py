@@ -142,13 +142,13 @@ async def set_sequence(execution: Execution, sequence: SequenceDescriptor, value
 
 
 async def sequence_position(execution: Execution, sequence: SequenceDescriptor, past: Transaction | None = None) -> Position:
-    """Return where a sequence stands.  past: reads at some time; the position is then after all values in rows of that time."""
+    """Return the position of a sequence.  past: reads at some time; the position is then after all values in rows of that time."""
     own = _own(execution, sequence) if past is None else None
     return own.position(sequence) if own is not None else await execution.services.sequences.position(sequence, past)
 
 
 async def settle_sequence(execution: Execution, sequence: SequenceDescriptor) -> Position:
-    """Return where a sequence stands, before its options change."""
+    """Return the position of a sequence, before its options change."""
     own = _own(execution, sequence)
     return own.position(sequence) if own is not None else await execution.services.sequences.settle(sequence)
 

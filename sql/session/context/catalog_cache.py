@@ -1,4 +1,4 @@
-"""The node's cache for the rows of pg_catalog and information_schema (`catalog_views.kept_rows`)."""
+"""The node's cache for the rows of pg_catalog and information_schema (`dsdb.sql.pg_catalog.row_cache`)."""
 
 from typing import Any
 

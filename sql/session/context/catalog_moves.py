@@ -1,4 +1,4 @@
-"""Moves running statements on to each new version of the catalogue, so that schema changes need not wait for them.
+"""Moves running statements to each new version of the catalogue, so that schema changes need not wait for them.
 
     the node reads V+1 ─▶ each query and write that holds V ─┬─ all that it uses is the same   it holds V+1 instead, and goes on
                                                              └─ otherwise                      it keeps V for GRACE_S; then its lease ends

@@ -41,7 +41,7 @@ class CatalogSource(Protocol):
         """Wait, for a moment at most, until this node knows the outcome of a change that it has made a promise to."""
 
     def can_get_promises(self) -> bool:
-        """Tell whether a change at once has a chance."""
+        """Tell whether a schema change in one commit may succeed."""
 
     async def has_expired(self, catalog: Catalog) -> bool:
         """Tell whether the lease of a version has expired."""
@@ -88,10 +88,10 @@ class CatalogSource(Protocol):
         """Commit a transaction together with its schema changes.  `committed` is called after the commit."""
 
     async def fence(self, tables: Sequence[TableDescriptor], owner: bytes, *, admits_readers: bool = False) -> Timestamp:
-        """Close tables to all transactions except the owner's, until their next version.  A repetition extends the time limit."""
+        """Fence tables against all transactions except the owner's, until their next version.  A repetition extends the time limit."""
 
     async def lift_fences(self, owner: bytes) -> None:
-        """Open the tables that a transaction has fenced."""
+        """Lift the fences of a transaction."""
 
     async def wait_in_use(self, version: int) -> None:
         """Wait until no node uses an earlier version."""

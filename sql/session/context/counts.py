@@ -1,4 +1,4 @@
-"""Counts what statements do, for the pg_stat views: at their node, and for pg_stat_xact_* in their transaction block.
+"""Counts the reads and writes of statements, for the pg_stat views: at their node, and for pg_stat_xact_* in their transaction block.
 
 Invariants:
 - Work counts when it is done, also if it is then rolled back or repeated.  Only the estimates of a table's rows wait for the commit.

@@ -9,7 +9,7 @@
 Operators call routines, and routines run statements.  `StatementServices` breaks that circle: it has the subsystems above the operators
 as Protocols, which `dsdb.node` passes in.
 
-Not here: sequences (`sequence_calls`), counters (`counts`), and waits for advisory locks and table locks (`lock_waits`).
+Not here: sequences (`commands.sequences`), counters (`counts`), and advisory locks and table locks (`dsdb.sql.session.locks`).
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence, Set
@@ -122,7 +122,7 @@ class Execution(msgspec.Struct, eq=False):
 
     @property
     def exclusion(self) -> Exclusion | None:
-        """What the commit needs instead of locks, if the statement is a schema change in one commit."""
+        """The conditions that the commit checks instead of taking locks, if the statement is a schema change in one commit."""
         return None if self.session.transaction is None else self.session.transaction.exclusion
 
     def outwards(self) -> "Iterator[Execution]":
@@ -143,7 +143,7 @@ class Execution(msgspec.Struct, eq=False):
 
     @property
     def access(self) -> Access:
-        """What the user may do."""
+        """The rights of the current user."""
         return Access(self.catalog, self.session.current_user)
 
     @property
@@ -181,7 +181,7 @@ class Execution(msgspec.Struct, eq=False):
 
     @property
     def changed_keys(self) -> ChangedKeys:
-        """Where the statement notes what it changes about foreign keys and deferrable unique keys."""
+        """The statement's changes of foreign keys and deferrable unique keys."""
         return self.open_queue().keys
 
     @property

@@ -29,7 +29,7 @@ from dsdb.sql.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.session.context.catalog_cache import CatalogCache
 from dsdb.sql.session.context.catalog_source import CatalogSource
 from dsdb.sql.session.state.conflicts import RecentCommits, ReplayCounters
-from dsdb.sql.session.state.holdable_batches import WaitingBatches
+from dsdb.sql.session.state.holdable_batches import HoldableBatches
 from dsdb.sql.session.state.journal import JOURNALS_BYTES_MAX
 from dsdb.sql.session.state.listeners import Listeners
 from dsdb.sql.session.state.open_transaction import TransactionJob
@@ -38,8 +38,8 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statistics.source import GrowthWatch, StatisticsSource
 from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
 
-WAITING_SHARE = 64
-"""The rest of a result that waits while other statements run has this part of a query's memory.  More goes to files."""
+HELD_SHARE = 64
+"""A result that is held while other statements run gets a query's memory divided by this.  More goes to files."""
 BODIES_MAX = 1_024
 BODIES_BYTES_MAX = 64 << 20
 
@@ -120,7 +120,7 @@ class Services:
 
     @cached_property
     def catalog_rows(self) -> CatalogCache:
-        """The kept rows of pg_catalog and information_schema (`catalog_views.kept_rows`)."""
+        """The kept rows of pg_catalog and information_schema (`dsdb.sql.pg_catalog.row_cache`)."""
         return CatalogCache()
 
     @cached_property
@@ -132,8 +132,8 @@ class Services:
         """Note that the transactions of a session that have asked for an id have ended, except its open block."""
         self.cluster.transaction_ids.end(session.open_ids, session.transaction, self.latest_issued())
 
-    def waiting(self, batches: AsyncIterator[pa.RecordBatch], columns: Sequence[ResultColumn]) -> WaitingBatches:
-        """Return the batches of a result, which can wait while its transaction runs other statements."""
-        if isinstance(batches, WaitingBatches):
+    def holdable(self, batches: AsyncIterator[pa.RecordBatch], columns: Sequence[ResultColumn]) -> HoldableBatches:
+        """Return the batches of a result, which can be held while its transaction runs other statements."""
+        if isinstance(batches, HoldableBatches):
             return batches
-        return WaitingBatches(batches, arrow_schema(columns), partial(self.engine.spool, share=WAITING_SHARE))
+        return HoldableBatches(batches, arrow_schema(columns), partial(self.engine.spool, share=HELD_SHARE))

@@ -1,4 +1,4 @@
-"""LOCK TABLE, explicit locks in general, and the implicit locks by which other statements wait for them (see `watches`)."""
+"""LOCK TABLE, other explicit locks, and the implicit locks by which statements wait for them (`dsdb.sql.locks.watches`)."""
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -39,7 +39,7 @@ from dsdb.sql.session.state.session_state import SessionState
 ATTEMPTS_MAX = 20
 """Times that a watch may change before the claim of a LOCK TABLE is stored."""
 AHEAD_FACTOR, AHEAD_MAX = 16, 400
-"""Watches that a new one brings along: for each lock that the transaction has, and in all.  Each publication costs a schema change."""
+"""Further watches to publish with a new one: for each lock of the transaction, and in all.  Each publication costs a schema change."""
 _CHANGING = Right.UPDATE | Right.DELETE | Right.TRUNCATE
 _RIGHTS = {LockMode.ACCESS_SHARE: Right.SELECT, LockMode.ROW_EXCLUSIVE: Right.INSERT | _CHANGING}
 """A mode needs one of these rights on the whole table; other modes need one of `_CHANGING`."""
@@ -209,7 +209,7 @@ async def _check_still_there(table: TableDescriptor, execution: Execution, *, ma
 async def present_catalog(execution: Execution) -> Catalog:
     """Return the catalogue with the commits of the last holders of the session's locks, without holding it."""
     catalogs = execution.services.catalogs
-    # A change at once may have committed just before, without locks.
+    # A change in one commit may have committed just before, without locks.
     await catalogs.wait_for_promised()
     await catalogs.renew_if_old()
     catalogs.release(present := await catalogs.acquire())

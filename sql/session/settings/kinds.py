@@ -5,7 +5,7 @@ A value is stored as `pg_settings.setting` has it: a number in the setting's uni
 Invariants:
 - A setting that dsdb lacks takes only values that promise no more than dsdb does, or that only tune PostgreSQL.
 
-Not here: a session's values (`session_state`), and the rights to change `role` (`setting_changes`).
+Not here: a session's values (`session_state`), and the rights to change `role` (`commands.settings`).
 """
 
 import math
@@ -169,7 +169,7 @@ def _only(value: str, description: str, type_: str = "string", words: tuple[str,
 
 
 def _listed(text: str, description: str) -> Iterator[tuple[str, Setting]]:
-    """Read settings as `setting_constants` writes them."""
+    """Read settings as `constants` writes them."""
     for word in split_at_blanks(text):
         (name, type_, *unit), (value, _, more) = word.partition("=")[0].split(":"), word.partition("=")[2].partition("/")
         found = Setting(value, description, type_, unit[0] if unit else None, least=-1, words=(value,) * (type_ == "enum"))

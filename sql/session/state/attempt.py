@@ -24,7 +24,7 @@ from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp
 
 PAUSE_COST = 1_000
-"""Other tasks run after so much work, in the unit of `Estimate.cost`.  That takes one to three milliseconds."""
+"""Other tasks run after this much work, in the unit of `Estimate.cost`.  That takes one to three milliseconds."""
 
 
 class Pace(msgspec.Struct, eq=False, kw_only=True):
@@ -69,7 +69,7 @@ class Nesting(msgspec.Struct, eq=False):
     trigger_depth: int = 0
     security_definers: int = 0
     restrictions: int = 0
-    """Number of the operations in progress that run as an owner (`restricted`)."""
+    """Number of the operations in progress that run as an owner (`dsdb.sql.routines.security`)."""
     notice_chars: int = 0
     turns: int = 0
     """Turns of all loops."""

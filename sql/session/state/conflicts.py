@@ -1,4 +1,4 @@
-"""What a node knows about conflicts: counts of replays, and its last commits, by which a 40001 names the other transaction's statement.
+"""A node's counts of replays, and its last commits.  These let a 40001 name the other transaction's statement.
 
     a conflict with a version at ts ─▶ ask all nodes for their commit at ts ─▶ its last write to the table ─▶ DETAIL, if the user may see it
 
@@ -19,7 +19,7 @@ STATEMENT_CHARS_MAX = 300
 
 
 class ReplayCounters:
-    """Conflicts of transaction blocks, by what became of them.  They only rise."""
+    """Conflicts of transaction blocks, by outcome.  They only rise."""
 
     DESCRIPTIONS: ClassVar[dict[str, str]] = {
         "succeeded": "Conflicts of transaction blocks that a replay has hidden from the client",
@@ -45,7 +45,7 @@ class RecentCommits:
         """Takes a commit's timestamp, user, process id, and by table id the start of its last statement that wrote there."""
 
     def writer(self, ts: Timestamp, table_id: int) -> WriterInfo | None:
-        """Return who has committed a write to a table at a timestamp; None if no session of this node has lately."""
+        """Return the session that has committed a write to a table at a timestamp; None if no session of this node has lately."""
         for committed_at, user, pid, statements in reversed(self._commits):
             if committed_at == ts and table_id in statements:
                 return WriterInfo(user=user, pid=pid, statement=without_passwords(statements[table_id]))

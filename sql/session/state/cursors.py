@@ -26,7 +26,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError, ProgramLimitError, SqlError
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.state.holdable_batches import WaitingBatches
+from dsdb.sql.session.state.holdable_batches import HoldableBatches
 from dsdb.sql.table.table_rows import Row
 
 KEPT_BYTES_MAX = 16 << 20
@@ -54,7 +54,7 @@ class Cursor:
     def __init__(
         self,
         columns: tuple[ResultColumn, ...],
-        batches: WaitingBatches,
+        batches: HoldableBatches,
         *,
         is_scrollable: bool | None = False,
         is_binary: bool = False,
@@ -202,7 +202,7 @@ class OpenCursors:
     def __init__(self) -> None:
         self._cursors: dict[str, Cursor] = {}
         # Results that are no cursors.  Their readers may drop them.
-        self._results: list[weakref.ref[WaitingBatches]] = []
+        self._results: list[weakref.ref[HoldableBatches]] = []
         self.opened = 0
         """Number of cursors that were ever opened."""
 
@@ -216,7 +216,7 @@ class OpenCursors:
         """Return the cursors with their names, oldest first."""
         return list(self._cursors.items())
 
-    def note_result(self, batches: WaitingBatches) -> None:
+    def note_result(self, batches: HoldableBatches) -> None:
         """Remember a result, whose rest waits as soon as another statement runs."""
         self._results.append(weakref.ref(batches))
 
@@ -262,7 +262,7 @@ class OpenCursors:
         await self._close_where(lambda cursor: True)
 
     async def close_after(self, number: int) -> None:
-        """Close the cursors that were opened after so many others."""
+        """Close the cursors that were opened after the first `number` ones."""
         await self._close_where(lambda cursor: cursor.number > number)
 
     async def persist(self) -> None:

@@ -1,4 +1,4 @@
-"""The batches of a result, which can wait while the session runs other statements.
+"""The batches of a result, which a spool holds while the session runs other statements.
 
     batches ─▶ reader                     as long as no other statement runs
        └──── hold ─▶ spool ─▶ reader      later statements change neither its rows nor its speed
@@ -19,7 +19,7 @@ from dsdb.sql.errors import ObjectNotInStateError, SqlError
 
 
 class Watcher(Protocol):
-    """Is told what a result's query gives."""
+    """Observes the batches of a result."""
 
     def note(self, batch: pa.RecordBatch) -> None:
         """Take the next batch."""
@@ -28,7 +28,7 @@ class Watcher(Protocol):
         """Take the end of the rows, or the error that follows them."""
 
 
-class WaitingBatches:
+class HoldableBatches:
     """An iterator over a result's batches."""
 
     def __init__(self, batches: AsyncIterator[pa.RecordBatch] | None, schema: pa.Schema, spool: Callable[[], Spool]) -> None:

@@ -1,6 +1,6 @@
-"""The journal of a transaction: the steps that a replay repeats, each statement with what the client has got for it.
+"""The journal of a transaction: the steps that a replay repeats, each statement with the result that the client has received.
 
-    Ran(UPDATE …, 1 row)   Mark(SAVEPOINT)   Ran(INSERT …, 23505)   Mark(ROLLBACK TO, 0)   Ran(SELECT …, rows)
+    UPDATE …, 1 row ▸ SAVEPOINT ▸ INSERT …, 23505 ▸ ROLLBACK TO the first savepoint ▸ SELECT …, rows
 
 Results are kept as they are, and compared only in a replay.  So a transaction without a conflict pays for no digest.
 
@@ -48,7 +48,7 @@ def failure_of(error: SqlError) -> Failure:
 
 
 class Outcome(msgspec.Struct, eq=False):
-    """What the client has got, or may still get, for a statement."""
+    """The result that the client has received, or may still receive, for a statement."""
 
     columns: tuple[ResultColumn, ...] = ()
     row_count: int | None = None
@@ -62,7 +62,7 @@ class Outcome(msgspec.Struct, eq=False):
     notices: Sequence[Notice] = ()
 
 
-class Ran(msgspec.Struct, eq=False):
+class JournalStatement(msgspec.Struct, eq=False):
     """A statement that has ended, with the state of the session before it."""
 
     statement: ParsedStatement
@@ -79,7 +79,7 @@ class Ran(msgspec.Struct, eq=False):
     outcome: Outcome = msgspec.field(default_factory=Outcome)
 
 
-class Mark(msgspec.Struct, frozen=True):
+class JournalSavepoint(msgspec.Struct, frozen=True):
     """SAVEPOINT, RELEASE or ROLLBACK TO.  position: of its savepoint among the open ones."""
 
     verb: Verb
@@ -90,7 +90,7 @@ class Journal(msgspec.Struct, eq=False):
     """The steps of one transaction."""
 
     _budget: MemoryBudget
-    steps: list[Ran | Mark] = []
+    steps: list[JournalStatement | JournalSavepoint] = []
     is_open: bool = True
     has_statements: bool = False
     replays: int = 0
@@ -101,7 +101,7 @@ class Journal(msgspec.Struct, eq=False):
     _bytes: int = 0
     _holding: Holding | None = None
 
-    def add(self, step: Ran) -> None:
+    def add(self, step: JournalStatement) -> None:
         """Record a statement."""
         if step.calls.results > RESULTS_MAX:
             self.close()
@@ -119,7 +119,7 @@ class Journal(msgspec.Struct, eq=False):
     def mark(self, verb: Verb, position: int) -> None:
         """Record a statement about a savepoint."""
         if self.take(STEP_BYTES):
-            self.steps.append(Mark(verb, position))
+            self.steps.append(JournalSavepoint(verb, position))
 
     def take(self, size: int) -> bool:
         """Count more memory.  If there is none, close the journal.  Return whether it is open."""
@@ -133,13 +133,13 @@ class Journal(msgspec.Struct, eq=False):
     def close(self) -> None:
         """Forget all steps: the transaction can no longer be replayed."""
         for step in self.steps:
-            if isinstance(step, Ran):
+            if isinstance(step, JournalStatement):
                 step.outcome.batches = ()
         self.steps, self.is_open, self._holding = [], False, None
 
 
 class StreamRecorder:
-    """Adds the batches of a result to its outcome while they are read.  Implements `waiting_batches.Watcher`."""
+    """Adds the batches of a result to its outcome while they are read.  Implements `holdable_batches.Watcher`."""
 
     def __init__(self, journal: Journal, outcome: Outcome) -> None:
         self._journal = journal

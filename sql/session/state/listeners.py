@@ -63,7 +63,7 @@ class Listener:
         return self.channels.get(channel, ts) < ts
 
     def take(self, bytes_max: int) -> list[Notification]:
-        """Remove and return its next notifications, up to about so many bytes."""
+        """Remove and return its next notifications, up to about `bytes_max` bytes."""
         found: list[Notification] = []
         while self.queue and bytes_max > 0:
             commit = self.queue[0]

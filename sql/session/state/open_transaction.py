@@ -41,7 +41,7 @@ STATEMENTS_KEPT_MAX = 32
 
 
 class TransactionJob(Protocol):
-    """A job whose work is one statement in a transaction of its own (implemented by `ddl.whole_change`)."""
+    """A job whose work is one statement in a transaction of its own (implemented by `online.whole_change`)."""
 
     def begin(self, editor: CatalogEditor, names: Names) -> None:
         """Edit the catalogue before an attempt at the statement.  Raises SqlErrors if it must not run."""
@@ -151,7 +151,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
     is_alone: bool = False
     """Whether it is the transaction of a single statement."""
     exclusion: Exclusion | None = None
-    """Only if that statement is a schema change at once."""
+    """Only if that statement is a schema change in one commit."""
     job: TransactionJob | None = None
     """The job whose work that statement is."""
     savepoints: list[Savepoint] = []

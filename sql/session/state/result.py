@@ -5,7 +5,7 @@
 
 Invariants:
 - The result of a query or of RETURNING has either `rows` or `batches`, also if it has no columns.  Others have neither.
-- The batches are read, or closed, before the session's next statement runs; in a transaction they wait (`waiting_batches`).
+- The batches are read, or closed, before the session's next statement runs; in a transaction they wait (`holdable_batches`).
 """
 
 from collections.abc import AsyncIterator, Callable
@@ -45,7 +45,7 @@ class RemainingRows(Protocol):
         """Whether there certainly are no more rows."""
 
     async def take(self, count: int, execution: Any) -> list[Row]:
-        """Compute so many rows within the `Execution` of a statement, unless they end before.  Raises SqlErrors."""
+        """Compute `count` rows within the `Execution` of a statement, unless they end before.  Raises SqlErrors."""
 
 
 class Result(msgspec.Struct, eq=False):

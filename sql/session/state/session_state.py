@@ -34,11 +34,11 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.timestamp import Timestamp
 
 PREPARED_TIMES = 4
-"""A prepared statement takes so many times the memory of its text."""
+"""A prepared statement takes this many times the memory of its text."""
 SETTING_BYTES = 200
 """Memory of a setting besides its name and its value."""
 IDENTITY_SETTINGS = ("session_authorization", "role", "is_superuser")
-"""Settings that say who the session is.  RESET ALL leaves them, and only `act_as` changes them."""
+"""Settings with the session's identity.  RESET ALL leaves them, and only `act_as` changes them."""
 
 
 class SessionState:
@@ -85,9 +85,9 @@ class SessionState:
         self.database = database
         """Name of the current database."""
         self.user = user
-        """The session's user: who has logged in, unless SET SESSION AUTHORIZATION has named another."""
+        """The session's user: the login user, unless SET SESSION AUTHORIZATION has named another."""
         self.login_user = user
-        """Who has logged in."""
+        """The user who has logged in."""
         self.login_id: int | None = None
         """Id of that user's role; None if there is none, or it is not known yet."""
         self.memory_limits: Mapping[str, int] = {}
@@ -102,7 +102,7 @@ class SessionState:
         """The settings with which the session began, to which RESET returns."""
         self._default_ids = RoleIds()
         self.sources: dict[str, str] = {}
-        """Who gave a default, if dsdb did not, in the words of `pg_settings.source`."""
+        """The source of each default other than dsdb's own, in the words of `pg_settings.source`."""
         self.settings = Settings(self.defaults)
         """Each change replaces the whole mapping, so a transaction can keep the earlier one without a copy."""
         self.transaction: OpenTransaction | None = None
@@ -125,7 +125,7 @@ class SessionState:
         self.open_ids: list[int] = []
         """Values of txid_current() of its transactions whose end is not noted yet."""
         self.at_end: dict[str, Callable[[], None]] = {}
-        """Frees what others keep for the session, by their name."""
+        """Callbacks that free the resources of the session in other subsystems, by name."""
         self.prepared: dict[str, PreparedStatement] = {}
         """Statements of PREPARE, by name.  `take_prepared` adds them."""
         self._prepared_memory = Holding(self.memory)
@@ -195,7 +195,7 @@ class SessionState:
             self.settings = self.settings.without_own()
 
     def end(self) -> None:
-        """Free what the session has in memory."""
+        """Free the session's memory."""
         self.prepared.clear()
         self._prepared_memory.close()
         for holding in filter(None, [self._settings_memory, *self.settings.holdings.values()]):

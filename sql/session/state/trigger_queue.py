@@ -53,7 +53,7 @@ class Constraint(Protocol):
 
 
 class Handler(Protocol):
-    """What an event is for: a trigger, or a deferrable unique index."""
+    """The handler of an event: a trigger, or a deferrable unique index."""
 
     @property
     def constraint(self) -> Constraint:
@@ -100,7 +100,7 @@ class Transition:
 
 
 class StatementQueue:
-    """What a statement must do at its end, also for the actions of its foreign keys."""
+    """The pending work for the end of a statement, also for the actions of its foreign keys."""
 
     __slots__ = ("begun", "ends", "events", "keys", "transitions")
 
@@ -136,7 +136,7 @@ class StatementQueue:
 
 
 class DeferredQueue:
-    """What a transaction must do at COMMIT."""
+    """The pending work for COMMIT."""
 
     def __init__(self) -> None:
         self.keys = ChangedKeys()
@@ -154,7 +154,7 @@ class DeferredQueue:
             self.events.take(events)
 
     def take(self, waits: Callable[[Constraint], bool], txn: Transaction) -> Sequence[Event]:
-        """Remove and return the events, except those of constraints that go on waiting."""
+        """Remove and return the events, except those of constraints that stay deferred."""
         events = self.events
         handlers = set(map(_HANDLER, events))
         waiting = {handler for handler in handlers if waits(handler.constraint)}

@@ -1,6 +1,6 @@
-"""Runs the functions of CHECK, generated columns and indexes at once, in any thread (`dsdb.sql.bind.context.computed_calls`).
+"""Runs the functions of CHECK, generated columns and indexes synchronously, in any thread (`dsdb.sql.bind.context.computed_calls`).
 
-The compiled body is the usual one.  Its frame plans each query for the row executor, and has neither a transaction nor a client.  Such
+The body compiles as for any other call.  Its frame plans each query for the row executor, and has neither a transaction nor a client.  Such
 coroutines never wait, so they are driven here, and not by trio.
 
 Invariants:
@@ -65,7 +65,7 @@ class _Work(Meter):
 
 
 class _Plan(NamedTuple):
-    """A query.  scalar: the quicker way to the value of `SELECT expression`."""
+    """A query.  scalar: the fast path for the value of `SELECT expression`."""
 
     columns: tuple[ResultColumn, ...]
     produce: Producer
@@ -133,7 +133,7 @@ def _cannot_wait(routine: RoutineDescriptor) -> SqlError:
 
 
 class _Computation:
-    """One call.  Stands for its `Execution`, and for the `Services` of that, as far as bodies and operators without tables use them."""
+    """One call.  It replaces the `Execution` and its `Services`, as far as bodies and operators without tables use them."""
 
     def __init__(self, function: _Function, last: Sequence[Datum], work: _Work, nesting: Nesting) -> None:
         self.function, self.last, self.work, self.nesting = function, last, work, nesting

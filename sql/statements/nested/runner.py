@@ -72,7 +72,7 @@ LOOP_ROWS = (10, 50)
 _REPLAYED = (QueryPlan, ChannelPlan, CallPlan, DoPlan)
 """Plans whose only effects are writes of the transaction, recorded calls, and those of their own nested statements."""
 _RunPlan = Callable[[Plan, Execution], Awaitable[Result]]
-"""Runs a plan in another way than its own."""
+"""Replaces `Plan.run`."""
 
 
 class NestedStatements:
@@ -176,7 +176,7 @@ class NestedStatements:
             return opened
         if found is None and result.rows is None:
             raise no_query(result)
-        batches = frame.execution.services.waiting(as_batches(result) if found is None else _batches_of(found), result.columns)
+        batches = frame.execution.services.holdable(as_batches(result) if found is None else _batches_of(found), result.columns)
         return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text)
 
     async def within_statement(self, frame: Frame, work: Callable[[Execution], Awaitable[None]]) -> None:
@@ -215,7 +215,7 @@ class NestedStatements:
             await _prepare_transaction(statement, cached, frame)
             if not frame.is_volatile or root.txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
                 return await _run_once(statement, cached, parameters, frame, run)
-            return await _run_at_own_snapshot(statement, cached, parameters, frame, run, self._planner)
+            return await _run_at_new_snapshot(statement, cached, parameters, frame, run, self._planner)
         except RowLockedError as error:
             raise to_sql_error(error, root.catalog, execution.access) from error
         except SqlError as error:
@@ -315,7 +315,7 @@ async def _prepare_transaction(statement: ParsedStatement, cached: CachedPlan, f
     transaction.note_statement(statement)
 
 
-async def _run_at_own_snapshot(
+async def _run_at_new_snapshot(
     statement: ParsedStatement,
     cached: CachedPlan,
     parameters: Sequence[Parameter],

@@ -33,12 +33,12 @@ from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import checked_reads, run_attempt
 from dsdb.sql.statements.planning import StatementPlanner
-from dsdb.sql.statements.transactions.read_committed import run_at_own_snapshot
+from dsdb.sql.statements.transactions.read_committed import run_at_new_snapshot
 from dsdb.storage.timestamp import from_milliseconds
 
-_OF_MISSING_OBJECTS = frozenset({"42P01", "42703", "42704", "42883", "3F000"})
+_MISSING_OBJECT_SQLSTATES = frozenset({"42P01", "42703", "42704", "42883", "3F000"})
 """SQLSTATEs for a table, column, type or other object, function, or schema that does not exist."""
-_OF_CONSTRAINTS = "23"
+_CONSTRAINT_CLASS = "23"
 """The class of SQLSTATEs for violated constraints."""
 _OLD_CATALOG_HINT = (
     "The schema has changed since this transaction first read. Run it again; at READ COMMITTED with isolation_mode = 'postgres', "
@@ -76,7 +76,7 @@ class BlockAttempts:
         if transaction.txn.isolation is not Isolation.READ_COMMITTED or isinstance(statement.tree, FetchStatement | CloseStatement):
             return await self._run_once(session, transaction, statement, parameters, catalog, is_held=is_first)
         run = partial(self._run_once, session, transaction, statement, parameters, is_held=True)
-        return await run_at_own_snapshot(session, transaction, self._services.catalogs, catalog if is_first else None, run)
+        return await run_at_new_snapshot(session, transaction, self._services.catalogs, catalog if is_first else None, run)
 
     async def _run_once(
         self,
@@ -113,11 +113,11 @@ class BlockAttempts:
                 # The key may be that of another change of the same table, whose new indexes have the same ids.
                 await self._services.catalogs.renew()
                 draft.check_unchanged(draft.changes, session.temporary.shown_in(await self.present_catalog()))
-            if isinstance(error, KeyExistsError) or error.sqlstate.startswith(_OF_CONSTRAINTS):
+            if isinstance(error, KeyExistsError) or error.sqlstate.startswith(_CONSTRAINT_CLASS):
                 await transaction.txn.check_locks(transaction.statement_mark)
             raise
         if result.batches is not None:
-            result.batches = waiting = self._services.waiting(result.batches, result.columns)
+            result.batches = waiting = self._services.holdable(result.batches, result.columns)
             session.cursors.note_result(waiting)
         await self.note_statement(transaction, execution, is_held=is_held)
         return cached.plan, result
@@ -164,7 +164,7 @@ class BlockAttempts:
         Return whether it has moved.  If it cannot, give the error a hint.
         """
         txn, base = transaction.txn, transaction.catalog
-        if error.sqlstate not in _OF_MISSING_OBJECTS or base is None or txn.isolation is Isolation.READ_COMMITTED:
+        if error.sqlstate not in _MISSING_OBJECT_SQLSTATES or base is None or txn.isolation is Isolation.READ_COMMITTED:
             return False
         present = await self.present_catalog()
         if transaction.is_historical or present.version == transaction.version:

@@ -1,11 +1,11 @@
-"""Tries a schema change outside a block *at once*: as one commit, without locks, steps or a job (rule 55).
+"""Tries a schema change outside a block as one commit: without locks, steps or a job (rule 55).
 
     a block of its own: edit, work on the few rows, note the locks ▸ promises of all nodes ▸ commit
-                        └─ the table is large or in use, or an error ─▶ no effect; the statement runs again in the usual way
+                        └─ the table is large or in use, or an error ─▶ no effect; the statement runs again, with locks
 
 Invariants:
-- It never waits for a lock, and never commits past one that the usual way would wait for.
-- Only the usual way gives the client an error about the change, because a wait for a lock may lead to another outcome.
+- It never waits for a lock, and never commits past one that the path with locks would wait for.
+- Only the path with locks gives the client an error about the change, because a wait for a lock may lead to another outcome.
 
 Not here: which statements are tried (`effects.may_run_at_once`), noting locks (`change_locks`), and the commit (`catalog.leases`).
 """
@@ -21,7 +21,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
 
 
-async def run_at_once(
+async def run_in_one_commit(
     transactions: SessionTransactions, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]
 ) -> Result | None:
     """Run and commit a change.  Return None if it has had no effect.  Raises UnknownOutcomeError, CannotConnectNowError."""

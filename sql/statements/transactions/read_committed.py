@@ -10,7 +10,7 @@ Invariants:
 - A run that is repeated has sent nothing to the client, and leaves no write, notice, setting, cursor or advisory lock.
 - A transaction moves to a later catalogue only if the tables that it has written or locked allow it (`check_used`).
 
-Not here: which rows a statement locks (`dml`), and what the commit checks (`dsdb.txn`).
+Not here: which rows a statement locks (`dsdb.sql.execute`), and what the commit checks (`dsdb.txn`).
 """
 
 from collections.abc import Awaitable, Callable
@@ -30,7 +30,7 @@ RUNS_MAX = 100
 """Runs of one statement; then the client gets 40001."""
 
 
-async def run_at_own_snapshot(
+async def run_at_new_snapshot(
     session: SessionState,
     transaction: OpenTransaction,
     catalogs: CatalogSource,

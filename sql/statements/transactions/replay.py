@@ -58,8 +58,8 @@ from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.conflicts import ReplayCounters
 from dsdb.sql.session.state.cursors import OpenCursors
-from dsdb.sql.session.state.holdable_batches import WaitingBatches
-from dsdb.sql.session.state.journal import Mark, Outcome, Ran, StreamRecorder, failure_of
+from dsdb.sql.session.state.holdable_batches import HoldableBatches
+from dsdb.sql.session.state.journal import JournalSavepoint, JournalStatement, Outcome, StreamRecorder, failure_of
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
@@ -81,7 +81,7 @@ PAUSE_SECONDS = 0.005
 CONFLICTS = (TransactionRetryError, DeadlineExceededError, FencedTableError, OutdatedTableError)
 _REPLAYED = (QueryPlan, CallPlan, DoPlan, DeclarePlan, SetConstraintsPlan, ShowPlan, ChannelPlan)
 """Plans whose only effects are writes of the transaction and recorded calls."""
-_OF_CHANCE = ("08", "40", "53", "55P03", "57", "58")
+_TRANSIENT_SQLSTATES = ("08", "40", "53", "55P03", "57", "58")
 """Beginnings of the SQLSTATEs that tell the client nothing about rows, such as that of a timeout."""
 
 
@@ -105,7 +105,7 @@ class Replayer:
         """Run a client's statement once, and record its outcome."""
         calls, settings, cursors = transaction.calls, session.settings, session.cursors.opened
         sequences, had_draft = session.sequence_values.copy(), transaction.draft is not None
-        step = Ran(statement, parameters, settings, transaction.constraint_modes, sequences, session.last_sequence, calls)
+        step = JournalStatement(statement, parameters, settings, transaction.constraint_modes, sequences, session.last_sequence, calls)
         step.query_text = session.query_text
         RUNNING_CALLS.set(calls)
         try:
@@ -201,7 +201,7 @@ class Replayer:
         marks: list[int] = []
         with _state_kept(session, transaction):
             for step in transaction.journal.steps:
-                if isinstance(step, Ran):
+                if isinstance(step, JournalStatement):
                     if not await self._repeat_statement(session, transaction, step):
                         transaction.differing = step.statement.text
                         return False
@@ -211,7 +211,7 @@ class Replayer:
         transaction.savepoints = [replace(savepoint, mark=mark) for savepoint, mark in zip(transaction.savepoints, marks, strict=True)]
         return True
 
-    async def _repeat_statement(self, session: SessionState, transaction: OpenTransaction, step: Ran) -> bool:
+    async def _repeat_statement(self, session: SessionState, transaction: OpenTransaction, step: JournalStatement) -> bool:
         session.restore_settings(step.settings)
         session.sequence_values, session.last_sequence = dict(step.sequence_values), step.last_sequence
         transaction.constraint_modes, session.query_text, session.statement_began = step.constraint_modes, step.query_text, step.began
@@ -232,7 +232,7 @@ class Replayer:
                 await session.cursors.close_all()
         return is_equal and not calls.has_unused_effects()
 
-    async def _run_all(self, session: SessionState, transaction: OpenTransaction, step: Ran) -> Result:
+    async def _run_all(self, session: SessionState, transaction: OpenTransaction, step: JournalStatement) -> Result:
         """Run a statement for all its lists of parameters.  Return what the client would get."""
         catalogs, parameters, left, changed = self._services.catalogs, step.parameters, step.next_runs, 0
         notices: tuple[Notice, ...] = ()
@@ -284,10 +284,10 @@ def _shown(session: SessionState, result: Result, cursors: int) -> Result:
     return Result(result.tag, columns=cursor.columns, batches=cursor.batches, notices=result.notices)
 
 
-def _record(session: SessionState, transaction: OpenTransaction, step: Ran, plan: Plan, result: Result) -> None:
+def _record(session: SessionState, transaction: OpenTransaction, step: JournalStatement, plan: Plan, result: Result) -> None:
     journal, outcome, batches = transaction.journal, step.outcome, result.batches
     # A cursor with locks or calls has batches of its own kind, which use the attempt at each FETCH.
-    is_unfinished = result.rest is not None or (batches is not None and type(batches) is not WaitingBatches)
+    is_unfinished = result.rest is not None or (batches is not None and type(batches) is not HoldableBatches)
     if not isinstance(plan, _REPLAYED) or session.inputs.shape or is_unfinished:
         journal.close()
         return
@@ -297,15 +297,15 @@ def _record(session: SessionState, transaction: OpenTransaction, step: Ran, plan
     outcome.columns, outcome.row_count, outcome.notices = result.columns, result.row_count, result.notices
     if result.rows is not None:
         outcome.rows = tuple(result.rows)
-    elif isinstance(batches, WaitingBatches):
+    elif isinstance(batches, HoldableBatches):
         batches.watcher = StreamRecorder(journal, outcome)
     else:
         step.next_runs = session.next_runs[: result.runs - 1]
     journal.add(step)
 
 
-def _record_failure(session: SessionState, transaction: OpenTransaction, step: Ran, error: SqlError) -> None:
-    if not transaction.savepoints or error.sqlstate.startswith(_OF_CHANCE):
+def _record_failure(session: SessionState, transaction: OpenTransaction, step: JournalStatement, error: SqlError) -> None:
+    if not transaction.savepoints or error.sqlstate.startswith(_TRANSIENT_SQLSTATES):
         return
     if step.statement.row_tree is not None and catalog_change(step.statement) is None and not session.inputs.shape:
         step.outcome.failure = failure_of(error)
@@ -314,7 +314,7 @@ def _record_failure(session: SessionState, transaction: OpenTransaction, step: R
         transaction.journal.close()
 
 
-def _repeat_mark(step: Mark, transaction: OpenTransaction, marks: list[int]) -> None:
+def _repeat_mark(step: JournalSavepoint, transaction: OpenTransaction, marks: list[int]) -> None:
     if step.verb is Verb.SAVEPOINT:
         marks.append(transaction.txn.savepoint())
     elif step.verb is Verb.RELEASE:

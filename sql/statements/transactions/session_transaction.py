@@ -9,7 +9,7 @@ fails only by one of its own tables.  The transaction's own schema changes are a
 
 Invariants:
 - All statements of a transaction read at one timestamp, see the writes of earlier ones, and use one version of the catalogue, with the
-  changes of earlier ones, but with the present rights.  READ COMMITTED renews both for each statement (`statement_snapshots`).
+  changes of earlier ones, but with the present rights.  READ COMMITTED renews both for each statement (`read_committed`).
 - The writes of a failed statement are dropped.
 - After a conflict, the transaction goes on only if a replay shows the client the same as before (`replay`).
 - After a COMMIT that raised an error, no transaction is open.
@@ -75,8 +75,8 @@ from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS, Replayer
-from dsdb.sql.statements.transactions.table_fences import closed_tables
-from dsdb.sql.statements.transactions.temporary_commit import OwnCommit
+from dsdb.sql.statements.transactions.table_fences import fencing_tables
+from dsdb.sql.statements.transactions.temporary_commit import TemporaryCommit
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
 
@@ -94,8 +94,8 @@ class SessionTransactions:
 
     def __init__(self, services: StatementServices, planner: StatementPlanner) -> None:
         self._services = services
-        self._attempter = BlockAttempts(services, planner)
-        self._replayer = Replayer(services, self._attempter)
+        self._block_attempts = BlockAttempts(services, planner)
+        self._replayer = Replayer(services, self._block_attempts)
 
     async def run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result | None:
         """Run a statement that controls, begins, or belongs to the session's transaction; None if it must run in one of its own.
@@ -136,7 +136,7 @@ class SessionTransactions:
     ) -> Result:
         """Run a statement that both changes the catalogue and writes rows in a transaction of its own.  Raises SqlErrors.
 
-        If others disturb it, the next attempt first closes the tables that it changes, so that it cannot fail again and again.
+        If others disturb it, the next attempt first fences the tables that it changes, so that it cannot fail again and again.
         calls: of an attempt outside a block, whose values of sequences it uses.
         """
         closed: Sequence[TableDescriptor] = ()
@@ -148,7 +148,7 @@ class SessionTransactions:
             if closed:
                 transaction.journal.close()
             try:
-                async with closed_tables(closed, transaction.txn.describe().attempt, self._services.catalogs):
+                async with fencing_tables(closed, transaction.txn.describe().attempt, self._services.catalogs):
                     result = await self._run_within(session, statement, parameters)
                     assert result is not None, "nothing that must be alone"
                     if job is not None:
@@ -267,7 +267,7 @@ class SessionTransactions:
                 raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
             except BaseException as error:
                 transaction.txn.rollback_to(mark)
-                if not isinstance(error, SqlError) or not await self._attempter.find_newer_names(session, transaction, error):
+                if not isinstance(error, SqlError) or not await self._block_attempts.find_newer_names(session, transaction, error):
                     raise
 
     async def _acquire_catalog(self) -> Catalog:
@@ -362,7 +362,7 @@ class SessionTransactions:
                     raise ActiveTransactionError("AS OF SYSTEM TIME must be set before any query")
                 transaction.read_past(self._services.begin(read_ts=await past_timestamp(statement.as_of, self._services)))
         except PortError as error:
-            catalog = await self._attempter.present_catalog()
+            catalog = await self._block_attempts.present_catalog()
             raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
         if statement.level is not None:
             transaction.set_level(statement.level, session.settings)
@@ -436,7 +436,7 @@ class SessionTransactions:
             await self._run_deferred(session, transaction)
         if transaction.txn.relies_on_locks and not await self._confirm_locks(session, transaction):
             return False
-        own = OwnCommit(session, transaction, self._services)
+        own = TemporaryCommit(session, transaction, self._services)
         draft = own.prepare()
         if not transaction.has_written and draft is None:
             # A read-only transaction needs no commit: all that it read was there at its read timestamp.
@@ -534,7 +534,9 @@ class SessionTransactions:
                 await transaction.txn.lock_writes(session.lock_timeout_ms / 1000 or None)
                 await transaction.txn.confirm_locks()
 
-    async def _commit_draft(self, session: SessionState, transaction: OpenTransaction, draft: CatalogDraft, temporary: OwnCommit) -> None:
+    async def _commit_draft(
+        self, session: SessionState, transaction: OpenTransaction, draft: CatalogDraft, temporary: TemporaryCommit
+    ) -> None:
         services = self._services
 
         def committed() -> None:

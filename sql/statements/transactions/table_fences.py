@@ -1,7 +1,7 @@
-"""Closes tables while a transaction writes all their rows again, however long that takes.
+"""Fences tables while a transaction rewrites all their rows, however long that takes.
 
     fence ▸ the transaction runs, the fence is extended ▸ COMMIT removes it with the old version of the table
-                                                       └─ an error ▸ the tables are open again
+                                                       └─ an error ▸ the fence is lifted
 
 Queries go on until the COMMIT begins; other statements wait.  If this node dies, they go on after the fence's time limit.
 """
@@ -19,12 +19,12 @@ from dsdb.sql.session.context.catalog_source import CatalogSource
 EXTEND_S = FENCE_MS / 1000 / 3
 """Time between two extensions of a fence."""
 _OPEN_S = 5.0
-"""How long a failed transaction tries to open its tables again."""
+"""How long a failed transaction tries to lift its fences."""
 
 
 @asynccontextmanager
-async def closed_tables(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogSource) -> AsyncIterator[None]:
-    """Close tables to the writes of all transactions except the owner's while the body runs.  They may have changed since.
+async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogSource) -> AsyncIterator[None]:
+    """Fence tables against the writes of all transactions except the owner's while the body runs.  They may have changed since.
 
     Raises what `CatalogSource.fence` raises.
     """

@@ -1,4 +1,4 @@
-"""The part of a COMMIT that concerns the session's temporary objects: ON COMMIT, and their new descriptors."""
+"""Commits the session's temporary objects: ON COMMIT, and their new descriptors."""
 
 import msgspec
 
@@ -17,7 +17,7 @@ DROP = "drop"
 """Values of `TableDescriptor.on_commit`."""
 
 
-class OwnCommit:
+class TemporaryCommit:
     """Prepares a commit before it is sent, and finishes it after its success."""
 
     def __init__(self, session: SessionState, transaction: OpenTransaction, services: Services) -> None:
