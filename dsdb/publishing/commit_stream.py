@@ -46,7 +46,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.history.table_changes import stored_changes
 from dsdb.sql.ports.transactions import PortError, VersionBatch
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 from dsdb.storage.keys import Span, decode_index_prefix, index_prefix, point_span, prefix_span
@@ -92,7 +92,9 @@ class _Step(NamedTuple):
 class CommitStream:
     """The stream of one consumer, from a position on.  settings: of its session."""
 
-    def __init__(self, services: Services, database_id: int, command: StartReplication, settings: Settings, position: Timestamp) -> None:
+    def __init__(
+        self, services: StatementServices, database_id: int, command: StartReplication, settings: Settings, position: Timestamp
+    ) -> None:
         self._services, self._database_id, self._names = services, database_id, command.publications
         self._forms = ValueForms(services, settings, is_binary=command.is_binary)
         self._encoder = TransactionEncoder(services.engine.spill_directory, is_local_only=command.is_local_only)

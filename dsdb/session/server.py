@@ -45,7 +45,7 @@ from dsdb.sql.ports.counters import SESSION_PID, Counters
 from dsdb.sql.replication.slots import check_may_replicate
 from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
 from dsdb.sql.session.commands.settings import begin_settings
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
 
 _LOG = logging.getLogger(__name__)
@@ -83,7 +83,7 @@ class SessionServer:
         """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
         self.check_quorum: Callable[[bool], Awaitable[bool]] | None = None
         """Takes `Client.requires_quorum`, and tells whether the node knows a session's defaults.  Raises CannotConnectNowError."""
-        self.publisher: Services | None = None
+        self.publisher: StatementServices | None = None
         """What replication connections need; None if the node has none."""
         self.counters = Counters(lambda: 0)
         """The node replaces them with its own."""

@@ -44,7 +44,7 @@ from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SenderInfo, SessionInfo
 from dsdb.sql.ports.counters import Counters
 from dsdb.sql.ports.transaction_status import TransactionStatus
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
@@ -90,7 +90,7 @@ class Admission(Protocol):
     log_ins: LogIns
     node_id: int
     server_version: str
-    publisher: Services | None
+    publisher: StatementServices | None
 
     async def open(
         self, *, user: str, database: str, settings: Mapping[str, str], client: Client = ANYBODY, prove: Prove | None = None

@@ -30,7 +30,7 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.replication.slots import Slots, lost_slot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.commands.exported_snapshots import check_may_import, read_snapshot, snapshot_name
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
@@ -49,7 +49,9 @@ _SLOT_COLUMNS = tuple([ResultColumn(name, TEXT) for name in ("slot_name", "consi
 class ReplicationConnection(PostgresConnection):
     """A replication connection, after its Startup."""
 
-    def __init__(self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, reader: MessageReader, node: Services) -> None:
+    def __init__(
+        self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, reader: MessageReader, node: StatementServices
+    ) -> None:
         super().__init__(stream, session, limits, reader=reader)
         self._services = node
 
