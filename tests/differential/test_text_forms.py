@@ -66,6 +66,17 @@ def test_items_of_arrays_keep_the_blanks_of_unicode(readers, way) -> None:
     assert readers[1].read(case) == readers[0].read(case)
 
 
+@pytest.mark.parametrize(
+    ("what", "texts"),
+    [
+        ("macaddr8", [f"08:00:2B:01:02:03{rest}" for rest in ("\x1c", ":04:05\x1f", ":x", "-", ":-", "\x1c ", " \x1c", "\x85", ": \t")]),
+    ],
+)
+def test_texts_that_the_search_has_found(readers, what, texts) -> None:
+    postgres, dsdb = ({text: reader.read(Case(what, "literal", text)) for text in texts} for reader in readers)
+    assert dsdb == postgres
+
+
 def test_a_list_from_psycopg_is_stored_unchanged(readers) -> None:
     texts = ["a\xa0", "null\xa0", "\u2028", "\x85b"]
     for items in (texts, texts * 500):

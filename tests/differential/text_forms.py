@@ -126,7 +126,6 @@ KNOWN = (
     Known("ltxtquery", "[\t\n\r]|[^\0-\x7f]", "PostgreSQL", "after a word, it takes no other blank than the space"),
     Known("xid8", "", "dsdb", "PostgreSQL 15 ignores what follows the digits"),
     Known("snapshot", "[ \t\n\r]", "dsdb", "PostgreSQL takes blanks before some of its numbers"),
-    Known("macaddr8", "02ff[\x1c-\x1f]", "dsdb", "PostgreSQL ignores one byte after the address"),
     Known("to_tsquery", "[\u200b\ufeff]", "", "characters without a width belong to their word, as in PostgreSQL 18"),
     Known("tid", "", "dsdb", "PostgreSQL ignores what stands outside of the parentheses"),
     Known("interval", "[ \t\n\r]P|S[ \t\n\r]", "PostgreSQL", "it takes no blank around the form of ISO 8601"),

@@ -17,7 +17,10 @@ _FORMS = (
     *[form.replace(".", r"\.").replace("x", r"\s*([0-9a-f]{1,2}+)") for form in _GROUPED],
 )
 """The spellings that PostgreSQL reads, with a group for each byte."""
-_LONG_FORM = re.compile(r"[0-9a-f]{2}(?:[:.-]?[0-9a-f]{2}){5}(?:(?:[:.-]?[0-9a-f]{2}){2})?[:.-]?")
+_LONG_FORM = re.compile(
+    r"(?ai)\s*([0-9a-f]{2}(?:[:.-]?[0-9a-f]{2}){5}(?:(?:[:.-]?[0-9a-f]{2}){2})?[:.-]?+)(?:\s*|[^0-9a-f\x80-\U0010ffff])"
+)
+"""PostgreSQL reads pairs of bytes, and so ignores one last byte.  dsdb refuses only a last digit, which shows that the address is cut."""
 _FILLER = b"\xff\xfe"
 """Stands in the middle of a MACADDR8 that is made of six bytes."""
 
@@ -46,10 +49,10 @@ class _LongMacAddress(_MacAddress):
     engine_pattern = "[0-9a-f]{2}(:[0-9a-f]{2}){7}"
 
     def parse(self, text: str, type_: SqlType) -> str:
-        word = text.strip(BLANKS).lower()
-        if not _LONG_FORM.fullmatch(word) or len(set(word) & set(":.-")) > 1:
+        found = _LONG_FORM.fullmatch(text)
+        if found is None or len(set(found[1]) & set(":.-")) > 1:
             raise invalid_text(text, type_)
-        return _long_address_of(bytes.fromhex(re.sub("[:.-]", "", word)))
+        return _long_address_of(bytes.fromhex(re.sub("[:.-]", "", found[1])))
 
     def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
         return _long_address_of
