@@ -1,4 +1,4 @@
-"""The message for users about a range that is unavailable because too many of its nodes are down."""
+"""The message for users about a range that is unavailable because too many of its nodes are unreachable."""
 
 from collections.abc import Callable, Iterable
 
@@ -11,7 +11,7 @@ from dsdb.rpc.errors import node_instead
 def why_unavailable(descriptors: Iterable[RangeDescriptor], own: NodeId, peers: Peers) -> str | None:
     """Describe the first of some ranges that lacks a quorum, as seen from this node; None if all have one.
 
-    Call it after every failed try.  A node counts as down only if a recent attempt to connect has failed, and this starts such attempts.
+    Call it after every failed try.  A node is unreachable only if a recent attempt to connect has failed, and this starts such attempts.
     """
     found = None
     for descriptor in descriptors:
@@ -27,18 +27,18 @@ def describe_quorum_loss(
 ) -> str | None:
     """Return a sentence that names the range's missing nodes, None if it has a quorum.
 
-    refusal_by: why a node that runs refuses this one.  Then that is the fault, and the node is not down, unless
+    refusal_by: why a node that runs refuses this one.  Then that is the fault, and not the network, unless
     the refusal comes from another node that has its address now.
     """
     if descriptor.has_quorum(is_connected):
         return None
     voters = sorted({replica.node_id for replica in descriptor.voters})
-    down = [node_id for node_id in voters if not is_connected(node_id)]
-    for node_id in down:
+    missing = [node_id for node_id in voters if not is_connected(node_id)]
+    for node_id in missing:
         if (reason := refusal_by(node_id)) is not None and node_instead(reason) is None:
             return f'node {node_id} runs, but it and this node refuse each other: "{reason}"'
     name = "the system range" if descriptor.range_id == SYSTEM_RANGE else f"range {descriptor.range_id}"
-    nodes = f"node{'s' if len(down) > 1 else ''} {', '.join(map(str, down))}"
+    nodes = f"node{'s' if len(missing) > 1 else ''} {', '.join(map(str, missing))}"
     if len(voters) == 1:
-        return f"the only replica of {name} is down: {nodes}"
-    return f"{len(down)} of {len(voters)} replicas of {name} are down: {nodes}"
+        return f"the only replica of {name} is unreachable: {nodes}"
+    return f"{len(missing)} of {len(voters)} replicas of {name} are unreachable: {nodes}"

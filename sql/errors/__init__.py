@@ -563,7 +563,7 @@ class CannotConnectNowError(SqlError):
     sqlstate = "57P03"
 
     def __init__(self, message: str, *, hint: str | None = None) -> None:
-        super().__init__(message, hint=hint or (NODES_DOWN_HINT if "down: node" in message else _LATER_HINT))
+        super().__init__(message, hint=hint or (NODES_DOWN_HINT if "unreachable: node" in message else _LATER_HINT))
 
 
 class DataCorruptedError(SqlError):

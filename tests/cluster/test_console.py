@@ -154,9 +154,9 @@ def test_the_console_says_what_is_down(cluster: ProcessCluster, browser: Browser
     browser.wait_for("3 of 3", ".figures")
     for node in others:
         node.kill()
-    browser.wait_for("cannot serve statements: 2 of 3 replicas of the system range are down", "#banner", timeout_s=30)
+    browser.wait_for("cannot serve statements: 2 of 3 replicas of the system range are unreachable", "#banner", timeout_s=30)
     browser.wait_for("1 of 3", ".figures")
-    browser.wait_for("down", "table")
+    browser.wait_for("unreachable", "table")
     first.kill()
     browser.wait_for("does not answer", "#banner")
     assert browser.run("document.querySelector('#main').className") == "stale"

@@ -40,7 +40,7 @@ def test_a_node_without_a_quorum_is_unhealthy(cluster: ProcessCluster) -> None:
     for node in others:
         node.kill()
     wait_until(lambda: health(first)[0] == 503, timeout_s=15)
-    wait_until(lambda: health(first)[1] == "2 of 3 replicas of the system range are down: nodes 2, 3", timeout_s=15)
+    wait_until(lambda: health(first)[1] == "2 of 3 replicas of the system range are unreachable: nodes 2, 3", timeout_s=15)
     wait_until(lambda: ranges_without_quorum(first) >= 2, timeout_s=15)
     for node in others:
         node.start()

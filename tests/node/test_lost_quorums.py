@@ -70,7 +70,7 @@ def test_recovery_keeps_the_survivors_data_and_new_nodes_can_join() -> None:
             return len(find_lost(await rescuer.ask([one.address]))) == 2
 
         await until(is_lost)
-        with pytest.raises(PortError, match=r"^2 of 3 replicas of the system range are down: nodes 2, 3$"):
+        with pytest.raises(PortError, match=r"^2 of 3 replicas of the system range are unreachable: nodes 2, 3$"):
             await one.parts.transactions.begin().read_timestamp()
         states = await rescuer.ask([one.address])
         lost = find_lost(states)

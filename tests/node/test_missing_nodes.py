@@ -16,7 +16,7 @@ from tests.sim.sql_clients import Session
 
 def test_scans_and_steering_name_the_nodes_that_are_down() -> None:
     async def fails(session: Session, text: str) -> None:
-        with pytest.raises(CannotConnectNowError, match=r"are down: nodes 2, 3$") as caught:
+        with pytest.raises(CannotConnectNowError, match=r"are unreachable: nodes 2, 3$") as caught:
             await session.run(text)
         assert caught.value.hint == NODES_DOWN_HINT
 

@@ -37,11 +37,11 @@ def test_the_first_session_after_a_restart_has_the_stored_defaults(client: Clien
             hosts.kill(host)
         await trio.sleep(1)
         await hosts.start(three)
-        with pytest.raises(CannotConnectNowError, match="are down: nodes 1, 2"):
+        with pytest.raises(CannotConnectNowError, match="are unreachable: nodes 1, 2"):
             await defaults_at(three, APPLICATION)
         early = await three.parts.sessions.open(user="root", database="defaultdb", settings={}, client=OPERATOR)
         [show] = await early.executor.prepare_in_thread("SHOW isolation_mode")
-        with pytest.raises(CannotConnectNowError, match="are down: nodes 1, 2"):
+        with pytest.raises(CannotConnectNowError, match="are unreachable: nodes 1, 2"):
             await early.executor.run(early.state, show, ())
         await hosts.start(two)
         await defaults_at(three, APPLICATION)
@@ -63,7 +63,7 @@ def test_a_node_that_is_cut_off_refuses_applications_and_the_others_wait_through
             hosts.network.block(other.name, leader.name)
         assert [await defaults_at(other, APPLICATION) for other in others] == [expected] * 2
         for limit_s in (9, 1):
-            with trio.fail_after(limit_s), pytest.raises(CannotConnectNowError, match="are down"):
+            with trio.fail_after(limit_s), pytest.raises(CannotConnectNowError, match="are unreachable"):
                 await defaults_at(leader, APPLICATION)
         assert await defaults_at(leader, OPERATOR) == expected
         hosts.network.heal()

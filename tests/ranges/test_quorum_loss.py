@@ -24,11 +24,11 @@ V, NEW, OLD, LEARNER = ReplicaKind.VOTER, ReplicaKind.VOTER_INCOMING, ReplicaKin
     ("descriptor", "there", "said"),
     [
         (_range(1, V, V, V), {1, 2}, None),
-        (_range(1, V, V, V), {1}, "2 of 3 replicas of the system range are down: nodes 2, 3"),
-        (_range(7, V, V, V, LEARNER), {1, 4}, "2 of 3 replicas of range 7 are down: nodes 2, 3"),
-        (_range(7, V), set(), "the only replica of range 7 is down: node 1"),
-        (_range(7, V, V), {2}, "1 of 2 replicas of range 7 are down: node 1"),
-        (_range(7, V, OLD, OLD, NEW, NEW), {1, 4, 5}, "2 of 5 replicas of range 7 are down: nodes 2, 3"),
+        (_range(1, V, V, V), {1}, "2 of 3 replicas of the system range are unreachable: nodes 2, 3"),
+        (_range(7, V, V, V, LEARNER), {1, 4}, "2 of 3 replicas of range 7 are unreachable: nodes 2, 3"),
+        (_range(7, V), set(), "the only replica of range 7 is unreachable: node 1"),
+        (_range(7, V, V), {2}, "1 of 2 replicas of range 7 are unreachable: node 1"),
+        (_range(7, V, OLD, OLD, NEW, NEW), {1, 4, 5}, "2 of 5 replicas of range 7 are unreachable: nodes 2, 3"),
         (_range(7, V, OLD, OLD, NEW, NEW), {1, 2, 4}, None),
     ],
 )
@@ -44,7 +44,8 @@ def test_nodes_that_refuse_this_one_are_not_down() -> None:
 
 def test_a_node_whose_address_another_one_has_is_down() -> None:
     refusals = {3: "node 4 is at this address, not node 3"}
-    assert describe_quorum_loss(_range(7, V, V, V), {1}.__contains__, refusals.get) == "2 of 3 replicas of range 7 are down: nodes 2, 3"
+    said = describe_quorum_loss(_range(7, V, V, V), {1}.__contains__, refusals.get)
+    assert said == "2 of 3 replicas of range 7 are unreachable: nodes 2, 3"
 
 
 @pytest.mark.parametrize("kind", get_args(KvErrorDetail))

@@ -78,7 +78,7 @@ def test_every_kind_of_statement_ends_in_time_without_a_quorum_and_is_served_aft
     simulate(5, 0.0, ("quorum",), clients=("insert", "count"), kind=Alone)
     assert {what for _, what, _ in told} <= {"57P03", "40003", "done"}, told
     assert not [each for each in told if each[2] > ENDED_S]
-    assert not [message for message in sorted(messages) if not message.endswith("are down: nodes 2, 3")]
+    assert not [message for message in sorted(messages) if not message.endswith("are unreachable: nodes 2, 3")]
     # No write was acknowledged.  The host may serve reads while its leases hold, and later only lists the ranges that it remembers.
     early, late = told[: len(STATEMENTS)], told[len(STATEMENTS) :]
     assert all(text.startswith("SELECT") for text, what, _ in early if what == "done"), told

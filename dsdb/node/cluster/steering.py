@@ -294,7 +294,7 @@ def _node_job(status: NodeStatus) -> JobInfo | None:
         return None
     what = f"node {status.node_id} gives its {unit} to others"
     if status.silence_s:
-        what = f"node {status.node_id} is down: other nodes get copies of its {unit}"
+        what = f"node {status.node_id} does not answer: other nodes get copies of its {unit}"
     if status.waits_for:
         what += f"; {status.waits_for}"
     return JobInfo(kind=kind, range_id=None, node_id=status.node_id, what=what, started_us=None, left=left, unit=unit)

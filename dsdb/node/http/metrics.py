@@ -32,7 +32,7 @@ def health(parts: "NodeParts | None") -> tuple[bool, dict[str, Any]]:
         return unavailable("the node is starting")
     p99 = parts.lag.quantile(0.99)
     problem = parts.readiness.problem()
-    hint = NODES_DOWN_HINT if problem is not None and "down: node" in problem else None
+    hint = NODES_DOWN_HINT if problem is not None and "unreachable: node" in problem else None
     if (state := parts.store.stores_refusing_writes().get(parts.identity.store_id)) is not None:
         hint = describe_refusal(parts.identity.node_id, state)
         hint += " Free some space; a range takes writes only while most of its nodes have room." if state is DiskState.FULL else ""

@@ -14,14 +14,14 @@ export function nodesPage(place) {
     const present = found.filter((row) => row.state !== "decommissioned");
     const live = present.filter((row) => row.is_live === "t").length;
     figures.replaceChildren(
-      figure("Live nodes", `${live} of ${present.length}`, live < present.length ? `${many(present.length - live, "node")} down` : "all answer"),
+      figure("Live nodes", `${live} of ${present.length}`, live < present.length ? `${many(present.length - live, "node")} unreachable` : "all answer"),
       figure("Ranges led", number(sum("leases")), many(sum("ranges"), "replica")),
       figure("Requests", known.length ? `${number(sum("requests_per_s"))}/s` : "–", "over 20 seconds"),
       figure("Disk", known.length ? bytes(sum("used_bytes")) : "–", "all stores"));
     return table(found, [
       ["Node", (row) => [h("b", {}, String(row.node_id)), " ", h("span", { class: "soft" }, row.address)]],
       ["State", (row) => row.is_live === "t" ? pill((row.state ?? "active") === "active" ? "live" : row.state, (row.state ?? "active") === "active" ? "good" : "warn")
-        : pill(row.state === "decommissioned" ? row.state : `down${row.silence_s == null ? "" : ` for ${number(row.silence_s)} s`}`, row.state === "decommissioned" ? "" : "bad")],
+        : pill(row.state === "decommissioned" ? row.state : `unreachable${row.silence_s == null ? "" : ` for ${number(row.silence_s)} s`}`, row.state === "decommissioned" ? "" : "bad")],
       ["Locality", (row) => row.locality || "–"],
       ["Replicas", (row) => number(row.ranges), true],
       ["Behind", (row) => row.behind ? pill(number(row.behind), "warn") : number(row.behind), true],
