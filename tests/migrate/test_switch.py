@@ -1,6 +1,7 @@
 """The answer to "may I switch now?", what a switch carries, and the limit of its pause."""
 
 import contextlib
+import json
 import re
 import subprocess
 import time
@@ -9,7 +10,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from dsdb.cli.migrate import answer, stream
+from dsdb.cli.migrate import stream
 from dsdb.cli.migrate.checksums import TableComparison
 from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.servers import Server, ServerError
@@ -41,16 +42,24 @@ def shown(move: Move) -> dict[str, str]:
     return dict(run(move.cluster, f"SELECT topic, may_switch FROM system.migrations WHERE database = '{move.name}'"))
 
 
+def pretend_comparison(move: Move, *, took_s: float, age_s: int) -> None:
+    """Make the stored comparison a long one."""
+    last = json.loads(run(move.target, "SHOW dsdb_migrate.comparison")[0][0])
+    last |= {"took_s": took_s, "at_us": last["at_us"] - age_s * 10**6}
+    run(move.cluster, f"ALTER DATABASE {move.name} SET dsdb_migrate.comparison = '{json.dumps(last)}'")
+
+
 def test_no_switch_goes_through_with_rows_that_differ(move: Move, monkeypatch: pytest.MonkeyPatch) -> None:
     source, target = move.source, move.target
     run(source, f"{NOTES}; CREATE TABLE likes (note int PRIMARY KEY REFERENCES notes); INSERT INTO likes VALUES (1)")
     assert "has begun" in move.migrate("--copy-again", "notes", code=1)
     assert verdicts(move.migrate()) == dict.fromkeys(("rows", "schema", "roles", "new tables", "lag", "way back"), "yes")
-    # From here on, each good comparison counts as one that is too long to repeat.
-    monkeypatch.setattr(answer, "LONG_COMPARISON_S", -1)
+    pretend_comparison(move, took_s=3_600, age_s=4_000)
+    assert "min ago" not in move.migrate("--check", PATIENT)
+    pretend_comparison(move, took_s=3_600, age_s=600)
     with monkeypatch.context() as patches:
         patches.delattr(TableComparison, "run")
-        assert "Compared 0 min ago" in move.migrate("--check", PATIENT)
+        assert "min ago" in move.migrate("--check", PATIENT)
 
     on_both(move, "ALTER TABLE notes ADD public_id uuid NOT NULL DEFAULT gen_random_uuid()")
     ids = run(source, "SELECT public_id FROM notes")
@@ -65,6 +74,7 @@ def test_no_switch_goes_through_with_rows_that_differ(move: Move, monkeypatch: p
     assert run(target, "SELECT public_id FROM notes") == ids
 
     # The dumps stay as they were.
+    pretend_comparison(move, took_s=3_600, age_s=0)
     on_both(move, "ALTER TABLE notes DROP public_id, ADD public_id uuid NOT NULL DEFAULT gen_random_uuid()", dsdb_first=False)
     ids = run(target, "SELECT public_id FROM notes")
     assert refused(move.migrate("--switch-back", PATIENT, code=1)) == ["rows"]

@@ -32,8 +32,11 @@ from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, LAG_MAX_S, RUN_AGAI
 from dsdb.sql.text.plurals import counted
 
 LONG_COMPARISON_S = 60.0
-"""A good comparison that has taken longer is not repeated for a switch, while the schemas stay as they were."""
+"""A good comparison that has taken longer counts for a switch for as long again as it took, while the schemas stay as they were.
+
+Its first table is that old at its end anyway, so a new comparison would be at most twice as fresh."""
 COMPARISON_AGE_MAX_S = 86_400.0
+"""How long `--follow`, which never compares, shows the last comparison."""
 _DUMPS_AGE_MAX_S = 300.0
 """How long `--follow` trusts the dumps and the check of the way back while the outlines stay."""
 _LAG_SHARE = 0.3
@@ -221,7 +224,7 @@ class Inquiry:
         is_current = last is not None and last.outlines == self.outlines and age_s < COMPARISON_AGE_MAX_S
         if last is not None and is_current and comparing is not Comparing.ALWAYS:
             is_good = last.point.verdict is Verdict.YES
-            if comparing is Comparing.NEVER or (is_good and last.took_s > LONG_COMPARISON_S):
+            if comparing is Comparing.NEVER or (is_good and last.took_s > max(LONG_COMPARISON_S, age_s)):
                 return Line(msgspec.structs.replace(last.point, finding=f"{last.point.finding} Compared {age_s / 60:.0f} min ago."))
         if comparing is Comparing.NEVER:
             why = "since the schema has changed" if last is not None and last.outlines != self.outlines else "lately"
