@@ -10,7 +10,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from dsdb.cli.migrate import stream
+from dsdb.cli.migrate import stream, switch
 from dsdb.cli.migrate.checksums import TableComparison
 from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.servers import Server, ServerError
@@ -194,6 +194,30 @@ def test_the_console_shows_new_tables_and_a_yes_only_while_it_is_renewed(move: M
     move.migrate("--copy-again", "tags")
     wait_until(lambda: run(move.cluster, state) == [("following", None)], "the subscription's state")
     move.migrate("--give-up")
+
+
+def test_a_failure_at_the_last_commit_opens_the_new_server_or_tells_the_next_step(move: Move, monkeypatch: pytest.MonkeyPatch) -> None:
+    run(move.source, NOTES)
+    move.migrate()
+    finish, failures = Fence.finish_opening, [KeyboardInterrupt()]
+
+    def failing(fence: Fence) -> None:
+        if failures:
+            raise failures.pop()
+        finish(fence)
+
+    monkeypatch.setattr(Fence, "finish_opening", failing)
+    assert "--give-up --force" in move.migrate("--switch", PATIENT)
+    assert (refuses_writes(move.source), refuses_writes(move.target)) == (True, False)
+
+    monkeypatch.setattr(switch, "PATIENCE_S", 0)
+    failures += 2 * [ServerError("PostgreSQL", "the connection is lost", sqlstate="", is_lost=True)]
+    said = move.migrate("--switch-back", PATIENT, code=1)
+    assert "run the same command again" in said.splitlines()[-1]
+    assert (refuses_writes(move.source), refuses_writes(move.target)) == (True, True)
+    run(move.target, said.rpartition("run this in dsdb: ")[2])
+    assert not refuses_writes(move.target)
+    move.migrate("--finish")
 
 
 @pytest.mark.parametrize("is_dsdb", [False, True])

@@ -153,6 +153,10 @@ class Fence:
         """Commit, and end the sessions, because they keep the setting that they began with."""
         self._server.rows(f"COMMIT; {_END_SESSIONS}")
 
+    def opening_by_hand(self) -> str:
+        """Return the statements by which a user opens the fence without this command."""
+        return f"BEGIN READ WRITE; DROP SCHEMA {OWN_NAME} CASCADE; {self._alter_database()} RESET {READ_ONLY}; COMMIT;"
+
     def leave_behind(self) -> None:
         """Let the triggers refuse writes only for as long as the database is read-only by default, so that its owner can open it."""
         if self.is_closed():

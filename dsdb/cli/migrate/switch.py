@@ -9,6 +9,7 @@ Invariants:
 - The switch has happened if the state names the new leader *and* the old one is closed for good.  Until it is sealed, the old leader
   opens itself at the pause's deadline, whatever becomes of this command and of the other server.
 - One COMMIT lies between the seal and the new leader's first write.  If its outcome is unknown, the old leader must stay closed.
+  Only then can the pause exceed its limit; docs/decisions/cluster.md says why.
 - `settle` finishes or undoes an interrupted switch.  Every command that changes anything runs it first.
 """
 
@@ -77,6 +78,7 @@ class Switch:
             if not is_yes([lag := inquiry.of_lag(LAG_TRIES)]):
                 show(migration, [lag])
                 require([lag])
+            click.echo("Pausing the writes. If this command is killed now, run it again at once: both servers may refuse writes.")
             began = time.monotonic()
             self._pause(uncarried, began + _WORK_SHARE * self._pause_limit_s)
         except BaseException:
@@ -135,12 +137,21 @@ class Switch:
         self._step = step
 
     def _open_new(self) -> None:
+        """Commit the opening.  The old leader is sealed, so a failure, a hanging session or Ctrl-C only leads to further tries."""
+        old, new = self._old, self._new
         try:
-            self._new_fence.finish_opening()
-        except ServerError:
-            if error := _persist(self._new, self._new_fence.open):
-                hint = f"{self._new.name} has all rows, and perhaps takes writes already. Run the same command again to finish."
-                raise MigrationError(f"the switch is not finished: {error}", hint=hint) from None
+            with new.cut_off_after(self._pause_limit_s):
+                self._new_fence.finish_opening()
+        except (ServerError, KeyboardInterrupt):
+            by_hand = f"run this in {old.name}: {self._old_fence.opening_by_hand()}"
+            hint = (
+                f"Bring {new} back, and run the same command again: it has all rows, and perhaps takes writes already. "
+                f"Only if it is lost for good, {'run dsdb migrate --give-up --force.' if new.is_dsdb else by_hand}"
+            )
+            click.echo(f"{old.name} refuses writes, and {new.name} has not confirmed that it takes them. Trying again.", err=True)
+            click.echo(f"If that does not end: {hint}", err=True)
+            if error := _persist(new, self._new_fence.open):
+                raise MigrationError(f"the switch is not finished, and perhaps neither server takes writes: {error}", hint=hint) from None
 
     def _undo(self) -> None:
         """Let the old leader write again, and then clean up as far as the servers answer."""
