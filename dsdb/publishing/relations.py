@@ -2,7 +2,7 @@
 
 Invariants:
 - Every change can be sent.  Statements refuse to update a table without a replica identity, but a transaction may have begun before the
-  table was published.  Such a change is sent as under REPLICA IDENTITY FULL.
+  table was published, and the way back of a migration refuses nothing.  Such a change is sent as under REPLICA IDENTITY FULL.
 """
 
 from collections.abc import Callable, Sequence

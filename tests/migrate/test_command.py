@@ -77,7 +77,7 @@ class Move:
             "'publication' FROM pg_publication",
             f"'subscription' FROM pg_subscription WHERE subdbid = {here}",
             "'trigger' FROM pg_trigger WHERE tgname = 'dsdb_migrate'",
-            "'schema' FROM pg_namespace WHERE nspname = 'dsdb_migrate'",
+            "'schema' FROM pg_namespace WHERE nspname ~ '^dsdb_migrate'",
         )
         return sorted({kind for part in parts for (kind,) in run(database, f"SELECT {part}")})
 
@@ -179,7 +179,7 @@ def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
     assert run(target, role) == run(source, role)
     assert run(make_conninfo(target, user="Ann"), settings) == [("red", "Europe/Berlin", '"My Shop", public')]
     assert run(target, "SELECT current_setting('isolation_mode'), current_setting('transaction_read_only')") == [("postgres", "on")]
-    assert move.remains(source) == ["publication", "slot"]
+    assert move.remains(source) == ["publication", "schema", "slot"]
 
     with psycopg.connect(source) as open_writer:
         run(source, "SET synchronous_commit = off; INSERT INTO notes (body) VALUES ('second')")
@@ -254,7 +254,7 @@ def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move
     run(move.target, f"{WRITE} SET ROLE postgres; {change}")
     assert "Nothing was switched" in move.migrate("--switch", PATIENT, code=1)
     run(move.source, "UPDATE notes SET body = 'written again'")
-    assert (move.remains(move.source), move.remains(move.target)) == (["publication", "slot"], ["subscription"])
+    assert (move.remains(move.source), move.remains(move.target)) == (["publication", "schema", "slot"], ["subscription"])
     wait_until(lambda: run(move.target, "SELECT body FROM notes") == [("written again",)], "the subscription")
     move.migrate("--give-up")
     assert move.remains(move.source) == move.remains(move.target) == []

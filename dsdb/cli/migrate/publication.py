@@ -6,13 +6,14 @@ A partitioned table is listed as a whole if it has a primary key, which gives ea
 
 Invariants:
 - The publication never makes a statement fail at the publisher.  With FOR ALL TABLES, a new table without a key would refuse its UPDATEs.
+  A table that loses its key is sent with whole rows: dsdb does that for a migration, and PostgreSQL gets an event trigger.
 - PostgreSQL knows a row by one name for as long as its table stays published.  It would lose the changes that come under another.
 """
 
 from collections.abc import Collection, Iterable, Sequence
 
 from dsdb.cli.migrate.relations import TABLE, Relation, qualified
-from dsdb.cli.migrate.servers import Server, ServerError
+from dsdb.cli.migrate.servers import OWN_NAME, Server, ServerError
 
 _VERSION_OF_PARTITIONED_TABLES = 13
 _VERSION_OF_GENERATED_COLUMNS = 18
@@ -21,6 +22,40 @@ _GENERATED = "publish_generated_columns = stored"
 _VIA_ROOT = "publish_via_partition_root, truncate_as_delete"
 _OF_OLDER_NODES = ("42601", "0A000")
 """A node of release 0.4 does not know the second option, and a newer one refuses it while such a node runs."""
+
+_KEEP_IDENTITIES = f"""
+    DECLARE
+        widened text[] := string_to_array(current_setting('{OWN_NAME}.widened', true), ',');
+        one record;
+    BEGIN
+        IF current_setting('{OWN_NAME}.is_widening', true) = 'on' OR tg_tag = 'CREATE TABLE' AND NOT EXISTS (
+            SELECT FROM pg_event_trigger_ddl_commands() JOIN pg_class c ON c.oid = objid WHERE relispartition) THEN RETURN; END IF;
+        PERFORM set_config('{OWN_NAME}.is_widening', 'on', true);
+        FOR one IN
+            WITH RECURSIVE published (oid) AS (
+                SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = '{{name}}'
+                UNION SELECT inhrelid FROM pg_inherits JOIN published p ON p.oid = inhparent)
+            SELECT c.oid, relreplident FROM published JOIN pg_class c USING (oid) LEFT JOIN pg_index ON indrelid = c.oid
+                AND indisvalid AND indimmediate AND relreplident <> 'n'
+                AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END
+            WHERE relkind = 'r' AND relpersistence = 'p' AND pg_has_role(relowner, 'USAGE')
+            AND CASE relreplident WHEN 'f' THEN indrelid IS NOT NULL AND c.oid::text = ANY (widened) ELSE indrelid IS NULL END
+        LOOP
+            IF one.relreplident = 'f' THEN
+                EXECUTE format('ALTER TABLE %s REPLICA IDENTITY DEFAULT', one.oid::regclass);
+                widened := array_remove(widened, one.oid::text);
+            ELSE
+                EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL', one.oid::regclass);
+                RAISE NOTICE 'dsdb migrate gives % REPLICA IDENTITY FULL, because it is published and has no key', one.oid::regclass;
+                IF one.relreplident = 'd' THEN widened := widened || one.oid::text; END IF;
+            END IF;
+        END LOOP;
+        PERFORM set_config('{OWN_NAME}.widened', array_to_string(widened, ','), false), set_config('{OWN_NAME}.is_widening', '', true);
+    END"""
+"""Gives REPLICA IDENTITY FULL to the published tables that DDL has left without an identity.  It undoes that if the same session adds a
+primary key, so that replacing a key leaves both schemas equal.  It runs with the rights of that session, and locks no other table."""
+_TAGS = "'ALTER TABLE', 'CREATE TABLE', 'DROP INDEX', 'DROP TYPE', 'DROP DOMAIN', 'DROP COLLATION', 'DROP EXTENSION', 'DROP SCHEMA'"
+"""The commands that can remove a key, also by CASCADE, or add a partition without one."""
 
 
 class Publication:
@@ -37,10 +72,27 @@ class Publication:
             self._create(is_via_root=publisher.is_dsdb and bool(roots))
         if publisher.version >= _VERSION_OF_GENERATED_COLUMNS:
             publisher.rows(f"ALTER PUBLICATION {self._name} SET ({_GENERATED})")
+        self._keep_identities()
         listed = self._listed()
         if (names := self._to_list(wanted, roots, listed)) != listed:
             change = f"SET TABLE {', '.join(sorted(names))}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
             publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
+
+    def drop(self) -> None:
+        """Drop the publication and its event trigger."""
+        self._publisher.rows(f"DROP PUBLICATION IF EXISTS {self._name}")
+        if not self._publisher.is_dsdb:
+            self._publisher.rows(f"DROP SCHEMA IF EXISTS {self._name} CASCADE")
+
+    def _keep_identities(self) -> None:
+        """Create the event trigger, which only a superuser may."""
+        publisher, name = self._publisher, self._name
+        if not publisher.is_dsdb and publisher.value(f"SELECT current_setting('is_superuser')::bool AND to_regnamespace('{name}') IS NULL"):
+            publisher.rows(f"""
+                CREATE SCHEMA {name};
+                CREATE FUNCTION {name}.keep_identities() RETURNS event_trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+                    AS $${_KEEP_IDENTITIES.format(name=name)}$$;
+                CREATE EVENT TRIGGER {name} ON ddl_command_end WHEN TAG IN ({_TAGS}) EXECUTE FUNCTION {name}.keep_identities()""")
 
     def _create(self, *, is_via_root: bool) -> None:
         try:

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from dsdb.cli.migrate.servers import OWN_NAME, Server
+from dsdb.cli.migrate.servers import OWN_SCHEMAS, Server
 from dsdb.sql.text.names import quoted_name
 
 TABLE, PARTITIONED_TABLE, SEQUENCE, MATERIALIZED_VIEW = "r", "p", "S", "m"
@@ -38,7 +38,7 @@ class Columns(msgspec.Struct):
 def is_users_schema(server: Server) -> str:
     """Return the condition that the `pg_namespace n` is neither the server's nor the migration's."""
     system = ", 'system'" if server.is_dsdb else ""
-    return f"n.nspname !~ '^pg_' AND n.nspname NOT IN ('information_schema', '{OWN_NAME}'{system})"
+    return f"n.nspname !~ '^pg_|^{OWN_SCHEMAS}$' AND n.nspname NOT IN ('information_schema'{system})"
 
 
 def relations_of(server: Server) -> list[Relation]:

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from itertools import groupby
 
 from dsdb.cli.migrate.migration import Migration, digest
-from dsdb.cli.migrate.servers import DSDB_VERSION, OWN_NAME, MigrationError, Server
+from dsdb.cli.migrate.servers import DSDB_VERSION, OWN_NAME, OWN_SCHEMAS, MigrationError, Server
 from dsdb.postgres_client.connections import conninfo_of
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.scanner import statement_spans
@@ -28,7 +28,7 @@ _OPTIONS = (
 )
 _RESTRICT = re.compile(r"^\\restrict (\w+)$", re.MULTILINE)
 """A command for psql, which the dump ends with `\\unrestrict` and the same key."""
-_OF_MIGRATION = re.compile(rf"(?:SCHEMA|FUNCTION|TRIGGER) {OWN_NAME}\b")
+_OF_MIGRATION = re.compile(rf"(?:SCHEMA|FUNCTION|TRIGGER) {OWN_SCHEMAS}\b")
 _OF_SESSION = re.compile(r"SET |SELECT pg_catalog\.set_config")
 _OF_RIGHTS = re.compile(r"GRANT |REVOKE |ALTER DEFAULT PRIVILEGES |(?:RE)?SET SESSION AUTHORIZATION")
 """Rights are compared and carried together with the roles."""

@@ -150,7 +150,7 @@ class Stream:
     def remove_publication(self) -> None:
         """Drop the slot and the publication."""
         self._drop_slot()
-        self._publisher.rows(f"DROP PUBLICATION IF EXISTS {self._name}")
+        self.publication.drop()
 
     def _is_subscribed(self) -> bool:
         return bool(self._subscriber.rows(f"SELECT 1 FROM pg_subscription WHERE subname = '{self._name}'"))

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.catalog.code.publications import ListedTable
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.jobs.migrations import is_way_back
 from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.published_tables import FULL_IDENTITY, identity_columns, published_by
@@ -32,7 +33,8 @@ def check_replica_identity(table: TableDescriptor, commands: Iterable[str], cata
                 if published.listed.columns and (is_full or not identity <= {each.name for each in published.columns}):
                     detail = f'The column list of publication "{publication.name}" does not cover the replica identity.'
                     raise InvalidColumnReferenceError(refused, detail=detail)
-            if not identity:
+            # `dsdb migrate` must make no statement fail, so its publication sends whole rows.
+            if not identity and not is_way_back(publication.name, catalog.database_by_id(table.database_id)):
                 message = f"{refused} because it does not have a replica identity and publishes {command}s"
                 raise ObjectNotInStateError(message, hint="Give it a primary key, or run ALTER TABLE ... REPLICA IDENTITY FULL.")
 

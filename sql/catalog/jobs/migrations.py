@@ -156,6 +156,11 @@ def migration_state_of(database: DatabaseDescriptor | None) -> MigrationState | 
     return None if database is None else _setting(database, STATE_SETTING, MigrationState)
 
 
+def is_way_back(publication: str, database: DatabaseDescriptor | None) -> bool:
+    """Tell whether a publication belongs to the migration of its database."""
+    return (state := migration_state_of(database)) is not None and state.name == publication
+
+
 def migration_statuses(
     catalog: Catalog, subscriptions: Sequence[Progress], active_slots: Sequence[tuple[Slot, Timestamp]], now_us: int
 ) -> Iterator[MigrationStatus]:

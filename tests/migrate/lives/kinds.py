@@ -247,6 +247,27 @@ def add_seeded_table(life: Life) -> None:
 
 
 @step
+def replace_key(life: Life) -> None:
+    """A table is written while it has no key."""
+    table = life.rng.choice([name for name in ("users", "events") if f"public.{name}" in life.tables])
+    drop, add = f"ALTER TABLE {table} DROP CONSTRAINT {table}_pkey", f"ALTER TABLE {table} ADD PRIMARY KEY (id)"
+    life.at_leader(f"{drop}; COMMIT; {life.writer.changes(f'public.{table}')}; COMMIT; {add}")
+
+
+@step
+def drop_key(life: Life) -> None:
+    """The follower loses the key last, when it has all changes that need it."""
+    name = _fresh(life, "loose")
+    _table(life, name)
+    life.achieve(lambda: life.migrate("--copy-again", name))
+    life.at_leader(f"ALTER TABLE {name} DROP CONSTRAINT {name}_pkey")
+    life.write_everywhere()
+    life.wait_equal("after a key was dropped", [f"public.{name}"])
+    life.sql(life.follower, f"ALTER TABLE {name} DROP CONSTRAINT {name}_pkey", role=life.owner)
+    life.deploy(f"ALTER TABLE {name} REPLICA IDENTITY FULL")
+
+
+@step
 def forgotten_deploy(life: Life) -> None:
     life.owed.append(f"CREATE INDEX {_fresh(life, 'i')} ON users (n)")
     life.at_leader(life.owed[-1])
