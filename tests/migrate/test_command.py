@@ -236,7 +236,9 @@ def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move
     move.migrate()
     change = "CREATE TABLE tags (name text PRIMARY KEY); ALTER TABLE notes ADD seen bool"
     run(move.source, f"{change}; INSERT INTO tags VALUES ('new'); UPDATE notes SET seen = true")
-    assert "only PostgreSQL has: CREATE TABLE public.tags" in move.migrate("--switch", code=1)
+    said = move.migrate("--switch", code=1)
+    assert "only PostgreSQL has: CREATE TABLE public.tags" in said
+    assert set(re.findall(r"--copy-again (\w+)", said)) == {"TABLE"}
     run(move.target, f"{WRITE} SET ROLE postgres; {change}")
     assert "Not followed: public.tags." in move.migrate("--switch", PATIENT, code=1)
     # An interrupted run has published the table, and the subscription does not know it.

@@ -137,5 +137,5 @@ def _refuse_new(differences: dict[str, str], known: Sequence[str]) -> None:
             "\n  ".join(["the schema has changed, and logical replication does not carry that:", *lines[:_SHOWN_DIFFERENCES_MAX], *more]),
             hint="Run the same DDL on the other server, as the same role and after SET default_transaction_read_only = off, and run "
             "this again. If that DDL has stored another constant on each, as DEFAULT 'now()' does, set the same default on both, and use "
-            "--copy-again for the table. If the difference is intended, add --accept-schema.",
+            "--copy-again TABLE. If the difference is intended, add --accept-schema.",
         )
