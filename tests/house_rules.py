@@ -326,7 +326,7 @@ def imports_have_no_circle(tree: Tree) -> Iterator[Fault]:
 
 def sibling_folders_have_no_circle(tree: Tree) -> Iterator[Fault]:
     """No two source folders with the same parent import each other, not even through a third."""
-    folders = {source.module: source.path.split("/")[:-1] for source in tree.sources if source.is_product}
+    folders = {source.module: f"dsdb/{source.path.removeprefix('dsdb/')}".split("/")[:-1] for source in tree.sources if source.is_product}
     graph: dict[str, dict[str, Source]] = {}
     for source in tree.sources:
         here = folders.get(source.module, [])

@@ -215,11 +215,12 @@ def test_every_rule_has_a_planted_fault() -> None:
     assert {rule for rule, *_ in PLANTED} | {sibling_folders_have_no_circle} == set(RULES)
 
 
-def test_folders_that_import_each_other_are_found(tmp_path: Path) -> None:
-    plant(tmp_path, "sql/bind/one/a.py", "import dsdb.sql.bind.other.b")
-    (tmp_path / "sql/bind/other").mkdir()
-    for text, count in (("", 0), ("import dsdb.sql.bind.one.a", 1)):
-        (tmp_path / "sql/bind/other/b.py").write_text(text)
+@pytest.mark.parametrize(("folder", "package"), [("sql/bind", "dsdb.sql.bind"), ("dsdb/store", "dsdb.store")])
+def test_folders_that_import_each_other_are_found(tmp_path: Path, folder: str, package: str) -> None:
+    plant(tmp_path, f"{folder}/one/a.py", f"import {package}.other.b")
+    (tmp_path / folder / "other").mkdir()
+    for text, count in (("", 0), (f"import {package}.one.a", 1)):
+        (tmp_path / folder / "other/b.py").write_text(text)
         assert len(list(sibling_folders_have_no_circle(read_tree(tmp_path)))) == count
 
 

@@ -77,7 +77,7 @@ def family_options(family: Family, cache: rocksdict.Cache, write_buffer_bytes: i
         options.set_prefix_extractor(rocksdict.SliceTransform.create_max_len_prefix(DELTA_PREFIX_BYTES))
         table.set_bloom_filter(10, False)
     elif family is Family.BLOCK:
-        # A value is a page of a column.  It is compressed already if that pays (`columnar.blocks.pages`), and about fills a block.
+        # A value is a page of a column.  It is compressed already if that pays (`columnar.format.pages`), and about fills a block.
         options.set_compression_type(DBCompressionType.none())
         table.set_block_size(16 << 10)
         # Otherwise the read of a chunk loads a neighbouring one from each level.
