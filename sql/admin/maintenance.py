@@ -8,9 +8,10 @@ Not here: how statistics are collected (`dsdb.sql.statistics`), and shown (`dsdb
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.predefined_roles import CHECKPOINT
-from dsdb.sql.errors import InsufficientPrivilegeError, UndefinedColumnError
+from dsdb.sql.ddl.core.objects import visible_column
+from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.session.context.execution import Execution
@@ -37,7 +38,7 @@ class AnalyzePlan:
                 self._skipped.append(Notice(f'skipping "{table.name}" --- only its owner can {verb} it', "01000", "WARNING"))
                 continue
             for each in binder.catalog.family(table.table_id):
-                self._tables.append((each, frozenset(_column(each, column).column_id for column in columns) or _all_columns(each)))
+                self._tables.append((each, frozenset(visible_column(each, column).column_id for column in columns) or _all_columns(each)))
         if not statement.tables:
             owned = [table for table in binder.catalog.tables(binder.database.database_id) if binder.access.owns(table.owner_id)]
             self._tables = [(table, _all_columns(table)) for table in owned]
@@ -62,13 +63,6 @@ class AnalyzePlan:
 
 def _all_columns(table: TableDescriptor) -> frozenset[int]:
     return frozenset(column.column_id for column in table.columns)
-
-
-def _column(table: TableDescriptor, name: str) -> ColumnDescriptor:
-    column = table.column(name)
-    if column is None or column.hidden:
-        raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
-    return column
 
 
 class CheckpointPlan:

@@ -26,6 +26,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.text_rules import CollationStatement
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.collation import CODE_POINTS, ROOT_LOCALE, built_in_collation, is_of_icu, sort_key_of
@@ -79,7 +80,7 @@ class UserCollation(MemberObject[CollationDescriptor]):
 def plan_collation(statement: CollationStatement, binder: StatementBinder) -> DdlPlan:
     """Plan CREATE COLLATION, or REFRESH VERSION, which has nothing to do because indexes have the versions."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         if statement.is_refresh:
             binder.for_catalog(editor.catalog).names.collation(statement.name)
             return (Notice("version has not changed"),)
@@ -95,7 +96,7 @@ def plan_collation(statement: CollationStatement, binder: StatementBinder) -> Dd
         editor.put(msgspec.structs.replace(new, collation_id=await editor.new_id()))
         return ()
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 def _copied(new: CollationDescriptor, source: tuple[str, ...], names: Names) -> CollationDescriptor:

@@ -6,7 +6,7 @@ Without it the change is refused in `postgres` mode, of its session or of the da
 Not here: copying a template (`dsdb.backup.cloning`).
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
 from typing import Self
 
@@ -20,7 +20,7 @@ from dsdb.sql.catalog.locales import locale_notices, with_locale
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.ddl.core.checks import checked, new_owner_id
 from dsdb.sql.ddl.core.objects import DescribedObject, Place
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit
+from dsdb.sql.ddl.core.plan import DdlPlan, Edit, draft_editor
 from dsdb.sql.errors import (
     DuplicateDatabaseError,
     FeatureNotSupportedError,
@@ -66,7 +66,7 @@ class Database(DescribedObject[DatabaseDescriptor]):
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename it.  Other sessions that use it must connect anew."""
-        if any(database.name == name for database in editor.catalog.databases()):
+        if _is_stored(name, editor):
             raise DuplicateDatabaseError(f'database "{name}" already exists')
         check_unused(self.name, self.place.database.name, "rename")
         self.change(editor, name=name)
@@ -104,7 +104,7 @@ def plan_create_database(statement: CreateDatabaseStatement) -> Plan:
     """Plan CREATE DATABASE."""
     if statement.template is not None:
         return _ClonePlan(statement)
-    return DdlPlan("CREATE DATABASE", lambda execution: partial(_create_database, statement, execution.session))
+    return DdlPlan("CREATE DATABASE", partial(_create_database, statement))
 
 
 async def add_database(statement: CreateDatabaseStatement, session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
@@ -125,8 +125,8 @@ async def add_database(statement: CreateDatabaseStatement, session: SessionState
     return ()
 
 
-async def _create_database(statement: CreateDatabaseStatement, session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
-    skipped = await add_database(statement, session, editor)
+async def _create_database(statement: CreateDatabaseStatement, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+    skipped = await add_database(statement, execution.session, editor)
     added = [new for _, new in editor.changes.values() if isinstance(new, DatabaseDescriptor) and new.name == statement.name]
     return skipped or tuple(map(Notice, locale_notices(added[0])))
 
@@ -134,18 +134,18 @@ async def _create_database(statement: CreateDatabaseStatement, session: SessionS
 def plan_alter_database(statement: AlterDatabaseStatement) -> DdlPlan:
     """Plan ALTER DATABASE with options."""
 
-    async def edit(session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         database = editor.catalog.database(statement.name)
         if database is None:
             raise InvalidCatalogNameError(f'database "{statement.name}" does not exist')
-        Access(editor.catalog, session.current_user).check_owner(database)
+        Access(editor.catalog, execution.session.current_user).check_owner(database)
         if statement.flags.allows_connections is False:
-            check_unused(database.name, session.database, "disallow connections for")
+            check_unused(database.name, execution.session.database, "disallow connections for")
         if (changed := _with_flags(database, statement.flags)) != database:
             editor.replace_database(database, changed)
         return ()
 
-    return DdlPlan("ALTER DATABASE", lambda execution: partial(edit, execution.session))
+    return DdlPlan("ALTER DATABASE", edit)
 
 
 def _with_flags(database: DatabaseDescriptor, flags: DatabaseFlags) -> DatabaseDescriptor:
@@ -160,44 +160,41 @@ def plan_drop_database(statement: DropDatabaseStatement) -> DdlPlan:
     """Plan DROP DATABASE with all that is in it.  The session's database and the default one cannot be dropped."""
     name = statement.name
 
-    def start(execution: Execution) -> Edit:
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            database = editor.catalog.database(name)
-            if database is None:
-                if statement.if_exists:
-                    return (Notice(f'database "{name}" does not exist, skipping'),)
-                raise InvalidCatalogNameError(f'database "{name}" does not exist')
-            check_unused(name, execution.session.database, "drop")
-            if database.is_template:
-                raise WrongObjectTypeError("cannot drop a template database", hint="Run ALTER DATABASE ... IS_TEMPLATE false first.")
-            for each in await subscriptions(execution.services.begin()):
-                if each.database_id == database.database_id:
-                    message = f'database "{name}" is being used by subscription "{each.name}"'
-                    raise ObjectInUseError(message, hint="Run DROP SUBSCRIPTION there first, which also drops its slot.")
-            for slot, pid in (await existing_slots(execution.services.begin()))[0]:
-                if slot.database_id == database.database_id and pid is not None and not statement.is_forced:
-                    message = f'database "{name}" is used by the active replication slot "{slot.name}"'
-                    raise ObjectInUseError(message, hint=f"End its consumer, process {pid}, or use DROP DATABASE ... WITH (FORCE).")
-            editor.remove_database(database)
-            return ()
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        database = editor.catalog.database(name)
+        if database is None:
+            if statement.if_exists:
+                return (Notice(f'database "{name}" does not exist, skipping'),)
+            raise InvalidCatalogNameError(f'database "{name}" does not exist')
+        check_unused(name, execution.session.database, "drop")
+        if database.is_template:
+            raise WrongObjectTypeError("cannot drop a template database", hint="Run ALTER DATABASE ... IS_TEMPLATE false first.")
+        for each in await subscriptions(execution.services.begin()):
+            if each.database_id == database.database_id:
+                message = f'database "{name}" is being used by subscription "{each.name}"'
+                raise ObjectInUseError(message, hint="Run DROP SUBSCRIPTION there first, which also drops its slot.")
+        for slot, pid in (await existing_slots(execution.services.begin()))[0]:
+            if slot.database_id == database.database_id and pid is not None and not statement.is_forced:
+                message = f'database "{name}" is used by the active replication slot "{slot.name}"'
+                raise ObjectInUseError(message, hint=f"End its consumer, process {pid}, or use DROP DATABASE ... WITH (FORCE).")
+        editor.remove_database(database)
+        return ()
 
-        return edit
-
-    return DatabaseRemovalPlan("DROP DATABASE", start, is_forced=statement.is_forced)
+    return DatabaseRemovalPlan("DROP DATABASE", edit, is_forced=statement.is_forced)
 
 
 class DatabaseRemovalPlan(DdlPlan):
     """A planned change after which a database no longer has its name.  is_forced: it first ends the database's sessions on all nodes."""
 
-    def __init__(self, tag: str, edit: Callable[[Execution], Edit], *, is_forced: bool = False) -> None:
+    def __init__(self, tag: str, edit: Edit, *, is_forced: bool = False) -> None:
         super().__init__(tag, edit)
         self._is_forced = is_forced
 
     async def run(self, execution: Execution) -> Result:
         """Deal with the other sessions, and change the catalogue."""
         # A trial comes first, so that a statement that is refused ends no session.
-        trial = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
-        await checked(self._edit(execution), execution.session)(trial)
+        trial = draft_editor(execution)
+        await checked(partial(self._edit, execution), execution.session)(trial)
         for database in [old for old, _ in trial.changes.values() if isinstance(old, DatabaseDescriptor)]:
             execution.release_catalog()
             await (end_sessions_of(execution, database.name) if self._is_forced else _check_idle(database, execution))

@@ -34,6 +34,7 @@ from dsdb.sql.ddl.tables.objects import Default, TablePart, ViewQuery
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InsufficientPrivilegeError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.databases import ExtensionStatement
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.inverted.operator_class import INVERTED_CLASSES
 from dsdb.sql.text.names import quoted_name
@@ -165,7 +166,7 @@ def plan_extension(statement: ExtensionStatement, binder: StatementBinder, graph
     """Plan one of these statements.  dsdb has one version of each extension, which it gives for any that is asked for."""
     name = statement.name
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         place, access = place_of(editor.catalog, binder.session), Access(editor.catalog, binder.session.current_user)
         if statement.is_update:
             graph_of(place).find(ObjectName(kind="EXTENSION", parts=(name,))).check_owner(access)
@@ -190,7 +191,7 @@ def plan_extension(statement: ExtensionStatement, binder: StatementBinder, graph
         )
         return ()
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 def _available(name: str) -> Extension:

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, refuse_system
 from dsdb.sql.ddl.core.checks import new_owner_id
 from dsdb.sql.ddl.core.objects import CatalogObject, check_schema_right, place_of
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit, check_is_online
+from dsdb.sql.ddl.core.plan import DdlPlan, check_is_online
 from dsdb.sql.ddl.core.removal import remove_objects
 from dsdb.sql.ddl.databases import DatabaseRemovalPlan
 from dsdb.sql.ddl.graph import ObjectGraph
@@ -56,30 +56,27 @@ _replace = msgspec.structs.replace
 def plan_drop(statement: DropObjects, binder: StatementBinder) -> DdlPlan:
     """Plan DROP."""
 
-    def start(execution: Execution) -> Edit:
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            graph, access = ObjectGraph(place_of(editor.catalog, execution.session)), Access(editor.catalog, execution.session.current_user)
-            notices: list[Notice] = []
-            found: dict[object, CatalogObject] = {}
-            for name in statement.names:
-                try:
-                    dropped = graph.find(name)
-                except _MISSING as error:
-                    if not statement.if_exists:
-                        raise
-                    notices.append(Notice(f"{_skipped(name, error)}, skipping"))
-                    continue
-                if name.kind == "FUNCTION" and isinstance(dropped, Routine):
-                    check_is_no_aggregate(dropped.held, "Use DROP AGGREGATE to drop aggregate functions.")
-                dropped.check_may_drop(access)
-                found[dropped.key] = dropped
-            notices += remove_objects(list(found.values()), graph, editor, cascade=statement.cascade)
-            check_is_online(editor, execution)
-            return tuple(notices)
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        graph, access = ObjectGraph(place_of(editor.catalog, execution.session)), Access(editor.catalog, execution.session.current_user)
+        notices: list[Notice] = []
+        found: dict[object, CatalogObject] = {}
+        for name in statement.names:
+            try:
+                dropped = graph.find(name)
+            except _MISSING as error:
+                if not statement.if_exists:
+                    raise
+                notices.append(Notice(f"{_skipped(name, error)}, skipping"))
+                continue
+            if name.kind == "FUNCTION" and isinstance(dropped, Routine):
+                check_is_no_aggregate(dropped.held, "Use DROP AGGREGATE to drop aggregate functions.")
+            dropped.check_may_drop(access)
+            found[dropped.key] = dropped
+        notices += remove_objects(list(found.values()), graph, editor, cascade=statement.cascade)
+        check_is_online(editor, execution)
+        return tuple(notices)
 
-        return edit
-
-    return DdlPlan(statement.tag, start)
+    return DdlPlan(statement.tag, edit)
 
 
 def _skipped(name: ObjectName, error: SqlError) -> str:
@@ -93,30 +90,27 @@ def _skipped(name: ObjectName, error: SqlError) -> str:
 def plan_alter_object(statement: AlterObject, binder: StatementBinder) -> DdlPlan:
     """Plan ALTER … OWNER TO, RENAME TO or SET SCHEMA."""
 
-    def start(execution: Execution) -> Edit:
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            session = execution.session
-            found = ObjectGraph(place_of(editor.catalog, session)).find(statement.name)
-            access = Access(editor.catalog, session.current_user)
-            owner = editor.catalog.role(statement.owner or "")
-            if owner is not None and owner.role_id == found.owner_id:
-                return ()
-            found.check_owner(access)
-            if statement.schema is not None:
-                _move_to_schema(found, statement.schema, editor, access)
-            elif statement.new_name is not None:
-                found.relocate(editor, statement.new_name, found.schema_id)
-            elif isinstance(found, PublicSchema) and statement.owner == DATABASE_OWNER.name:
-                found.give_to_database_owner(editor, access)
-            else:
-                found.give(editor, new_owner_id(statement.owner, editor, session))
-            check_is_online(editor, execution)
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        session = execution.session
+        found = ObjectGraph(place_of(editor.catalog, session)).find(statement.name)
+        access = Access(editor.catalog, session.current_user)
+        owner = editor.catalog.role(statement.owner or "")
+        if owner is not None and owner.role_id == found.owner_id:
             return ()
-
-        return edit
+        found.check_owner(access)
+        if statement.schema is not None:
+            _move_to_schema(found, statement.schema, editor, access)
+        elif statement.new_name is not None:
+            found.relocate(editor, statement.new_name, found.schema_id)
+        elif isinstance(found, PublicSchema) and statement.owner == DATABASE_OWNER.name:
+            found.give_to_database_owner(editor, access)
+        else:
+            found.give(editor, new_owner_id(statement.owner, editor, session))
+        check_is_online(editor, execution)
+        return ()
 
     renames_database = statement.name.kind == "DATABASE" and statement.new_name is not None
-    return (DatabaseRemovalPlan if renames_database else DdlPlan)(statement.tag, start)
+    return (DatabaseRemovalPlan if renames_database else DdlPlan)(statement.tag, edit)
 
 
 def _move_to_schema(moved: CatalogObject, schema_name: str, editor: CatalogEditor, access: Access) -> None:
@@ -133,7 +127,7 @@ def _move_to_schema(moved: CatalogObject, schema_name: str, editor: CatalogEdito
 def plan_comment_on_object(statement: CommentOnObject, binder: StatementBinder) -> DdlPlan:
     """Plan COMMENT ON."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         name, place = statement.name, place_of(editor.catalog, binder.session)
         access = Access(editor.catalog, binder.session.current_user)
         if name.kind == "ROLE":
@@ -147,7 +141,7 @@ def plan_comment_on_object(statement: CommentOnObject, binder: StatementBinder) 
             found.change(editor, comment=statement.text)
         return ()
 
-    return DdlPlan(statement.tag, lambda execution: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 def _comment_on_role(statement: CommentOnObject, editor: CatalogEditor, access: Access) -> None:
@@ -175,7 +169,7 @@ def plan_alter_relation(statement: AlterStatement, binder: StatementBinder) -> D
     """Plan ALTER VIEW, ALTER MATERIALIZED VIEW or ALTER SEQUENCE."""
     refuse_system(statement.name)
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         names = names_of(editor.catalog, binder.session)
         found = names.relation(statement.name)
         if found is None:
@@ -212,7 +206,7 @@ def plan_alter_relation(statement: AlterStatement, binder: StatementBinder) -> D
                     raise FeatureNotSupportedError(f"ALTER {kind} only supports RENAME, SET SCHEMA and OWNER TO")
         return ()
 
-    return DdlPlan(f"ALTER {statement.kind}", lambda execution: edit)
+    return DdlPlan(f"ALTER {statement.kind}", edit)
 
 
 def _give(altered: CatalogObject, owner_id: int, editor: CatalogEditor) -> None:

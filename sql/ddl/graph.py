@@ -4,7 +4,7 @@ Invariants:
 - The graph is derived from one version of the catalogue when a statement needs it.  It is never stored, so it cannot be out of date.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import cached_property
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -64,9 +64,16 @@ KINDS: tuple[type[CatalogObject], ...] = (
 """The kinds of objects in a database.  Dumps have them in this order, as far as dependencies allow."""
 _NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)
 _PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
-_OTHER_KINDS = tuple([kind for kind in KINDS if kind not in (Table, SequenceObject, *_PART_KINDS)])
+NON_RELATION_KINDS = tuple([kind for kind in KINDS if kind not in (Table, SequenceObject, *_PART_KINDS)])
 _NEEDS = RelationIndex()
 """By the ids that relations and their parts need.  So a DROP does not look into the tables that it cannot reach."""
+
+
+def with_parts(place: Place, held: RelationDescriptor, kinds: Collection[type[CatalogObject]] = _PART_KINDS) -> list[CatalogObject]:
+    """Return the object of a relation, and after it those of its parts of some kinds."""
+    tables = [held] if isinstance(held, TableDescriptor) else []
+    parts = [kind(place, table, part) for table in tables for kind in _PART_KINDS if kind in kinds for part in kind.parts_of(table)]
+    return [relation_object(place, held), *parts]
 
 
 class ObjectGraph:
@@ -120,7 +127,7 @@ class ObjectGraph:
     def _users(self) -> dict[int, list[tuple[CatalogObject, str]]]:
         """The dependents of each id, except for relations and their parts."""
         users: dict[int, list[tuple[CatalogObject, str]]] = {}
-        for each in [each for kind in _OTHER_KINDS for each in kind.every(self.place)]:
+        for each in [each for kind in NON_RELATION_KINDS for each in kind.every(self.place)]:
             for need in each.needs():
                 users.setdefault(need.object_id, []).append((each, need.strength))
         return users
@@ -128,17 +135,12 @@ class ObjectGraph:
     @cached_property
     def _relations_needing(self) -> Callable[[int], list[RelationDescriptor]]:
         def needs(held: RelationDescriptor) -> list[int]:
-            return [need.object_id for part in self._with_parts(held) for need in part.needs()]
+            return [need.object_id for part in with_parts(self.place, held) for need in part.needs()]
 
         return _NEEDS.finder(self.place.catalog, self.place.database.database_id, needs)
 
-    def _with_parts(self, held: RelationDescriptor) -> list[CatalogObject]:
-        tables = [held] if isinstance(held, TableDescriptor) else []
-        parts = [kind(self.place, table, part) for table in tables for kind in _PART_KINDS for part in kind.parts_of(table)]
-        return [relation_object(self.place, held), *parts]
-
     def _users_of(self, number: int) -> list[tuple[CatalogObject, str]]:
-        parts = [part for held in self._relations_needing(number) for part in self._with_parts(held)]
+        parts = [part for held in self._relations_needing(number) for part in with_parts(self.place, held)]
         return [
             *self._users.get(number, ()),
             *[(part, need.strength) for part in parts for need in part.needs() if need.object_id == number],

@@ -47,6 +47,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.publications import PublicationStatement, TableItem
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import quoted_name
 
@@ -209,7 +210,7 @@ class PublicationSchema(_Listed):
 def plan_publication(statement: PublicationStatement, binder: StatementBinder) -> DdlPlan:
     """Plan CREATE or ALTER PUBLICATION."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         present = binder.for_catalog(editor.catalog)
         old = await _created(statement, present, editor) if statement.action == "CREATE" else _found(statement, present)
         new = with_options(old, statement.options)
@@ -221,7 +222,7 @@ def plan_publication(statement: PublicationStatement, binder: StatementBinder) -
         editor.excused.add(key_of(new))
         return ()
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 async def _created(statement: PublicationStatement, binder: StatementBinder, editor: CatalogEditor) -> PublicationDescriptor:

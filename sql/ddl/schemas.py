@@ -21,7 +21,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.ddl.core.checks import PRESENT_USER, first_grants, new_owner_id
 from dsdb.sql.ddl.core.objects import Address, CatalogObject, DescribedObject, Place, place_of
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit
+from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.errors import DuplicateSchemaError, FeatureNotSupportedError, ReservedNameError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.databases import CreateSchemaStatement
@@ -157,30 +157,24 @@ class PublicSchema(CatalogObject):
 def plan_create_schema(statement: CreateSchemaStatement) -> DdlPlan:
     """Plan CREATE SCHEMA."""
 
-    def start(execution: Execution) -> Edit:
+    owner = None if statement.owner in PRESENT_USER else statement.owner
+
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         session = execution.session
-        owner = None if statement.owner in PRESENT_USER else statement.owner
-        name = statement.name or owner or session.current_user
-
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            names = names_of(editor.catalog, session)
-            if is_schema(name, names):
-                if statement.if_not_exists:
-                    return (Notice(f'schema "{name}" already exists, skipping', DuplicateSchemaError.sqlstate),)
-                raise DuplicateSchemaError(f'schema "{name}" already exists')
-            check_schema_name(name)
-            if name == PUBLIC_SCHEMA:
-                _create_public(owner, editor, session)
-                return ()
-            owner_id = new_owner_id(owner, editor, session)
-            editor.add_schema(
-                SchemaDescriptor(schema_id=await editor.new_id(), database_id=names.database_id, name=name, owner_id=owner_id)
-            )
+        name, names = statement.name or owner or session.current_user, names_of(editor.catalog, session)
+        if is_schema(name, names):
+            if statement.if_not_exists:
+                return (Notice(f'schema "{name}" already exists, skipping', DuplicateSchemaError.sqlstate),)
+            raise DuplicateSchemaError(f'schema "{name}" already exists')
+        check_schema_name(name)
+        if name == PUBLIC_SCHEMA:
+            _create_public(owner, editor, session)
             return ()
+        owner_id = new_owner_id(owner, editor, session)
+        editor.add_schema(SchemaDescriptor(schema_id=await editor.new_id(), database_id=names.database_id, name=name, owner_id=owner_id))
+        return ()
 
-        return edit
-
-    return DdlPlan("CREATE SCHEMA", start)
+    return DdlPlan("CREATE SCHEMA", edit)
 
 
 def _create_public(owner: str | None, editor: CatalogEditor, session: SessionState) -> None:

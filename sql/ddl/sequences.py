@@ -27,9 +27,9 @@ from dsdb.sql.catalog.search_path import Names, refuse_system
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
-from dsdb.sql.ddl.core.objects import AUTOMATIC, INTERNAL, Need, Place, RelationObject
+from dsdb.sql.ddl.core.objects import AUTOMATIC, INTERNAL, Need, Place, RelationObject, visible_column
 from dsdb.sql.ddl.core.plan import DdlPlan
-from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError, UndefinedColumnError, UndefinedTableError
+from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError, UndefinedTableError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement, SequenceOptions
 from dsdb.sql.session.commands.sequences import sequence_position, settle_sequence
@@ -106,7 +106,7 @@ def plan_create_sequence(statement: CreateSequenceStatement, binder: StatementBi
     parts = checked_parts(statement.name, binder, is_temporary=statement.is_temporary)
     sequence = _replace(new_sequence(parts[-1], statement.options), is_unlogged=statement.is_unlogged)
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         names = await names_for_new(parts, editor, binder.session)
         place = new_place(names, editor.catalog, parts, if_not_exists=statement.if_not_exists)
         if isinstance(place, Notice):
@@ -115,7 +115,7 @@ def plan_create_sequence(statement: CreateSequenceStatement, binder: StatementBi
         editor.add_sequence(_with_owner(placed, statement.options, names))
         return ()
 
-    return DdlPlan("CREATE SEQUENCE", lambda execution: edit)
+    return DdlPlan("CREATE SEQUENCE", edit)
 
 
 class AlterSequencePlan:
@@ -140,13 +140,13 @@ class AlterSequencePlan:
             return Result("ALTER SEQUENCE", notices=(Notice(f'relation "{name[-1]}" does not exist, skipping'),))
         position = await settle_sequence(execution, known)
 
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+        async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
             names = names_of(editor.catalog, execution.session)
             old = names.sequence(name)
             alter_sequence(old, _with_owner(with_options(old, options), options, names), options, position, editor)
             return ()
 
-        return await DdlPlan("ALTER SEQUENCE", lambda execution: edit).run(execution)
+        return await DdlPlan("ALTER SEQUENCE", edit).run(execution)
 
 
 def alter_sequence(
@@ -171,9 +171,7 @@ def _with_owner(sequence: SequenceDescriptor, options: SequenceOptions, names: N
     if not owner:
         return _replace(sequence, owner_table_id=None, owner_column_id=None)
     table = names.table(owner[:-1])
-    column = table.column(owner[-1])
-    if column is None or column.hidden:
-        raise UndefinedColumnError(f'column "{owner[-1]}" of relation "{table.name}" does not exist')
+    column = visible_column(table, owner[-1])
     if table.schema_id != sequence.schema_id:
         raise ObjectNotInStateError("sequence must be in same schema as table it is linked to")
     return _replace(sequence, owner_table_id=table.table_id, owner_column_id=column.column_id)

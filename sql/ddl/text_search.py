@@ -22,6 +22,7 @@ from dsdb.sql.functions.search.dictionaries import TokenMapping, dictionary_name
 from dsdb.sql.functions.search.tokens import TOKEN_TYPES
 from dsdb.sql.parse.object_names import CONFIGURATION, ObjectName
 from dsdb.sql.parse.schema.text_rules import CreateConfigurationStatement, MappingStatement
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.types.search.configurations import built_in_configuration
 
@@ -75,7 +76,7 @@ def check_name_is_free(name: str, schema_id: int, place: Place) -> None:
 def plan_create_configuration(statement: CreateConfigurationStatement, binder: StatementBinder, graph_of: GraphOf) -> DdlPlan:
     """Plan CREATE TEXT SEARCH CONFIGURATION."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         place, access = place_of(editor.catalog, binder.session), Access(editor.catalog, binder.session.current_user)
         schema = place.names.new_place(statement.name)
         if schema is not None and schema.is_temporary:
@@ -102,13 +103,13 @@ def plan_create_configuration(statement: CreateConfigurationStatement, binder: S
         )
         return ()
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 def plan_mapping(statement: MappingStatement, binder: StatementBinder, graph_of: GraphOf) -> DdlPlan:
     """Plan ADD, ALTER or DROP MAPPING."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         graph = graph_of(place_of(editor.catalog, binder.session))
         found = _found(statement.name, graph)
         found.check_owner(Access(editor.catalog, binder.session.current_user))
@@ -120,7 +121,7 @@ def plan_mapping(statement: MappingStatement, binder: StatementBinder, graph_of:
         found.change(editor, mapping=mapping)
         return notices
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 def _found(parts: tuple[str, ...], graph: DependencyGraph) -> Configuration:

@@ -25,7 +25,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
-from dsdb.sql.ddl.core.plan import DdlPlan
+from dsdb.sql.ddl.core.plan import DdlPlan, draft_editor
 from dsdb.sql.ddl.sequences import add_own_sequences
 from dsdb.sql.ddl.tables.create import fill_table
 from dsdb.sql.ddl.tables.rewrite import with_new_indexes
@@ -54,7 +54,7 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
         return CreateMaterializedPlan(statement, binder)
     parameters = with_parameters((), statement.parameters, OF_VIEWS)
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         definition = read_view(statement, binder.for_catalog(editor.catalog))
         check_options(_replace(definition.view(name[-1], 0, 0, 0), parameters=parameters), editor.catalog)
         parts, notices = name, list[Notice]()
@@ -86,7 +86,7 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
         editor.add_table(_replace(definition.view(name[-1], await editor.new_id(), names.database_id, place), parameters=parameters))
         return tuple(notices)
 
-    return DdlPlan("CREATE VIEW", lambda execution: edit)
+    return DdlPlan("CREATE VIEW", edit)
 
 
 def _is_temporary(table_id: int, catalog: Catalog) -> bool:
@@ -152,7 +152,7 @@ class CreateMaterializedPlan:
             raise FeatureNotSupportedError("materialized views must not use temporary tables or views")
         new = table_for_rows(statement.name[-1], [(column.name, column.type) for column in definition.columns], binder)
         found = None if self._query is None else await self._query.snapshot_table(execution)
-        editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        editor = draft_editor(execution)
         table_id = await editor.new_id()
         ids = await add_own_sequences(new, editor, table_id, names.database_id, place)
         table = _replace(
@@ -216,7 +216,7 @@ class RefreshPlan:
             found = await query.snapshot_table(execution) if self._statement.has_data else None
         if execution.catalog.table_by_id(view.table_id) != view:
             raise ObjectInUseError(f'cannot change materialized view "{view.name}" while it is being refreshed')
-        editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        editor = draft_editor(execution)
         editor.replace_table(view, _replace(with_new_indexes(view), version=view.version + 1, is_populated=found is not None))
         check_changes(editor, execution.session)
         await add_to_draft(editor, execution)

@@ -4,11 +4,11 @@ from contextlib import aclosing
 from typing import assert_never
 
 from dsdb.sql.bind.context.session import current_database
-from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import supported, with_new_owner
 from dsdb.sql.catalog.large_objects import OBJECTS, stored_table
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, RoleDescriptor
 from dsdb.sql.ddl.core.checks import new_owner_id, role_id_of
+from dsdb.sql.ddl.core.plan import draft_editor
 from dsdb.sql.ddl.roles.grants import GrantChange
 from dsdb.sql.errors import DependentObjectsError, UndefinedObjectError
 from dsdb.sql.large_objects.store import LargeObject, Store, every_object, open_store
@@ -17,11 +17,6 @@ from dsdb.sql.parse.rights.roles import DropRoleStatement
 from dsdb.sql.parse.schema.large_objects import AlterLargeObject, CommentOnLargeObject, LargeObjectStatement
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
 from dsdb.sql.session.state.result import Result
-
-
-def _editor(execution: Execution) -> CatalogEditor:
-    """Return an editor for looking up roles."""
-    return CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
 
 
 def _given_to(held: LargeObject, owner_id: int) -> LargeObject:
@@ -41,7 +36,7 @@ class LargeObjectPlan:
         """Change the rows of the objects."""
         match statement := self._statement:
             case AlterLargeObject():
-                if (owner_id := new_owner_id(statement.owner, _editor(execution), execution.session)) == PUBLIC_ID:
+                if (owner_id := new_owner_id(statement.owner, draft_editor(execution), execution.session)) == PUBLIC_ID:
                     raise UndefinedObjectError('role "public" does not exist')
                 with open_store(execution) as store:
                     store.begin_change("ALTER LARGE OBJECT")
@@ -59,7 +54,7 @@ class LargeObjectPlan:
 
 
 async def _grant(statement: GrantOnLargeObjects, execution: Execution) -> Result:
-    change, result = GrantChange(statement.grant, _editor(execution), execution.session), Result("GRANT")
+    change, result = GrantChange(statement.grant, draft_editor(execution), execution.session), Result("GRANT")
     result.tag = "REVOKE" if statement.grant.is_revoked else result.tag
     with open_store(execution) as store:
         store.begin_change(result.tag)
@@ -81,7 +76,7 @@ class OwnedPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Give away or remove the objects of the roles."""
-        session, editor = execution.session, _editor(execution)
+        session, editor = execution.session, draft_editor(execution)
         table = stored_table(execution.catalog, current_database(execution.catalog, session).database_id, OBJECTS)
         if table is not None and not execution.is_in_block:
             raise BlockNeededError

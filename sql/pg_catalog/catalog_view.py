@@ -7,7 +7,7 @@ Invariants:
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import TypeAlias
+from typing import TypeAlias, TypeVar
 
 import msgspec
 
@@ -16,6 +16,7 @@ from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     DatabaseDescriptor,
@@ -46,17 +47,16 @@ from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFO
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES, ROW_TYPES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, VIRTUAL_BY_OID, is_virtual, virtual_schema
-from dsdb.sql.ddl.core.objects import CatalogObject, MemberObject, Place, RelationObject
+from dsdb.sql.ddl.core.objects import CatalogObject, MemberObject, Place
 from dsdb.sql.ddl.extensions import InstalledExtension, extensions_used_by
-from dsdb.sql.ddl.graph import KINDS
+from dsdb.sql.ddl.graph import KINDS, NON_RELATION_KINDS, with_parts
 from dsdb.sql.ddl.schemas import PublicSchema, Schema
-from dsdb.sql.ddl.tables.objects import TablePart, relation_object, tables_of
+from dsdb.sql.ddl.tables.objects import relation_object, tables_of
 from dsdb.sql.ddl.types.domains import DomainConstraint
 from dsdb.sql.ddl.types.enums import Enum
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.text.names import NAME_BYTES_MAX, checked_name_parts, quoted_name
-from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, type_text
 from dsdb.storage.datum import Datum
@@ -66,13 +66,16 @@ Fields: TypeAlias = dict[str, Datum]
 """A row by column name.  Columns that it lacks are NULL in views, and 0, false or NULL in tables."""
 Rows: TypeAlias = Iterator[Fields]
 SCHEMA_OIDS = {PG_CATALOG: 11, SYSTEM_SCHEMA: 12, INFORMATION_SCHEMA: 13_000}
+PG_CATALOG_OID = SCHEMA_OIDS[PG_CATALOG]
+UTF8 = 6
+"""PostgreSQL's number of the encoding."""
+DEFAULT_TABLESPACE_OID = 1_663
 USER_OID = 9
 """Oid of the session's user, if it has no role."""
 _SCHEMAS = (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES)
-_PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
-_OTHER_KINDS = tuple([kind for kind in KINDS if not issubclass(kind, TablePart | RelationObject)])
 _MEMBER_KINDS = {kind.DESCRIPTOR: kind for kind in KINDS if issubclass(kind, MemberObject)}
 _COMMENTED_KINDS = frozenset([*[kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")], DomainConstraint])
+_MemberT = TypeVar("_MemberT", bound=Member)
 _COLUMN_BYTES = 500
 _extension_users = SizedCache[tuple[TableDescriptor, bool]](bytes_max=64 << 20, entries_max=20_000)
 """By table id: a version of the table, and whether it uses an extension."""
@@ -160,16 +163,15 @@ class CatalogView:
 
     def objects(self, kinds: Collection[type[CatalogObject]] = KINDS) -> Iterator[CatalogObject]:
         """Yield the listed objects of some kinds."""
-        for kind in _OTHER_KINDS if self.has_others else ():
+        for kind in NON_RELATION_KINDS if self.has_others else ():
             yield from kind.every(self.place) if kind in kinds else ()
         for relation in self.relations():
             if isinstance(relation, SequenceDescriptor) or not is_virtual(relation):
-                yield from [each for each in (relation_object(self.place, relation), *self._parts(relation, kinds)) if type(each) in kinds]
+                yield from [each for each in with_parts(self.place, relation, kinds) if type(each) in kinds]
 
-    def _parts(self, table: Relation, kinds: Collection[type[CatalogObject]] = KINDS) -> list[CatalogObject]:
-        if not isinstance(table, TableDescriptor):
-            return []
-        return [kind(self.place, table, held) for kind in _PART_KINDS if kind in kinds for held in kind.parts_of(table)]
+    def members(self, kind: type[_MemberT]) -> list[_MemberT]:
+        """Return the database's descriptors of one kind, such as its domains."""
+        return [each for each in self.catalog.members(self.database_id) if isinstance(each, kind)]
 
     def object(self, object_id: int) -> CatalogObject | None:
         """Find an object by the id that others need it by."""
@@ -196,21 +198,21 @@ class CatalogView:
     @cached_property
     def extensions(self) -> list[InstalledExtension]:
         """The extensions of the database."""
-        others = [each for kind in _OTHER_KINDS for each in kind.every(self.place)]
-        parts = [part for table in tables_of(self.place) if self._uses_extension(table) for part in self._parts(table)]
+        others = [each for kind in NON_RELATION_KINDS for each in kind.every(self.place)]
+        parts = [part for table in tables_of(self.place) if self._uses_extension(table) for part in with_parts(self.place, table)[1:]]
         return InstalledExtension.installed(self.place, [*others, *parts])
 
     def _uses_extension(self, table: TableDescriptor) -> bool:
         known = _extension_users.get(table.table_id)
         if known is None or known[0] is not table:
-            known = (table, any(map(extensions_used_by, self._parts(table))))
+            known = (table, any(map(extensions_used_by, with_parts(self.place, table)[1:])))
             _extension_users.keep(table.table_id, known, _COLUMN_BYTES * len(table.columns))
         return known[1]
 
     def extension_schema_oid(self, name: str | None) -> int:
         """Return the oid of the schema that has the members of an extension, or with None those of no extension."""
         schema = self.names.extension_schema(name)
-        return SCHEMA_OIDS[PG_CATALOG] if schema is None else next(oid for oid, known in self.schemas() if known == schema)
+        return PG_CATALOG_OID if schema is None else next(oid for oid, known in self.schemas() if known == schema)
 
     def parts_of(self, text: str) -> tuple[str, ...]:
         """Split the name of an object that a function is given.  Raises SqlErrors if it is malformed, or without USAGE on its schema."""
@@ -270,10 +272,6 @@ class CatalogView:
         if isinstance(relation, TableDescriptor) and is_virtual(relation):
             return virtual_schema(relation)
         return schema_name(self.catalog, relation)
-
-    def enum(self, oid: int) -> EnumLabels | None:
-        """Return the enum type with an oid."""
-        return next((labels for labels in self.database.types if object_oid(labels.type_id) == oid), None)
 
     def user_type(self, oid: int) -> SqlType | None:
         """Return the user's type with an oid, which may be the row type of a table or an array."""
@@ -368,10 +366,6 @@ class CatalogView:
             return virtual_schema(relation) == PG_CATALOG and self.names.relation((relation.name,)) is None
         return self.names.relation((relation.name,)) is relation
 
-    def named_in_catalog(self, name: str) -> TableDescriptor | None:
-        """Find a table of schema pg_catalog by name."""
-        return CATALOG_TABLES.get(name)
-
     # Indexes and constraints.
 
     def indexes_of(self, table: TableDescriptor) -> list[Index]:
@@ -427,7 +421,7 @@ def short_name(shown: CatalogView, relation: Relation) -> str:
 
 def composites(shown: CatalogView) -> list[CompositeDescriptor]:
     """List the composite types."""
-    return [each for each in shown.catalog.members(shown.database_id) if isinstance(each, CompositeDescriptor)] if shown.has_others else []
+    return shown.members(CompositeDescriptor) if shown.has_others else []
 
 
 def find_composite(shown: CatalogView, oid: int) -> CompositeDescriptor | None:

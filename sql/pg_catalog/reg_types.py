@@ -19,7 +19,7 @@ from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.object_ids import collation_oid, descriptor_id, object_oid, role_oid, type_oid
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_OIDS
-from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.ddl.routines.built_in import (
     FUNCTION_ENTRIES,
@@ -72,7 +72,7 @@ def relation_id(shown: CatalogView, text: str) -> int:
         return object_oid(type_.row_type_id)
     if (indexed := shown.names.index(parts)) is not None:
         return next(index.oid for index in shown.indexes_of(indexed[0]) if index.index is indexed[1])
-    if len(parts) == 1 and (known := shown.named_in_catalog(parts[0])) is not None:
+    if len(parts) == 1 and (known := CATALOG_TABLES.get(parts[0])) is not None:
         return known.table_id
     return relation_oid(shown.names.table(parts))
 

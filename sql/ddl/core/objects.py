@@ -22,7 +22,7 @@ from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, named_types_of
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.grants.chains import with_new_owner
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.rights import Access, Owned, kind_of_owned
@@ -34,6 +34,7 @@ from dsdb.sql.errors import (
     DuplicateTableError,
     InsufficientPrivilegeError,
     SqlError,
+    UndefinedColumnError,
     UndefinedObjectError,
     UndefinedTableError,
     WrongObjectTypeError,
@@ -353,3 +354,11 @@ def renew_types(editor: CatalogEditor, database_id: int) -> None:
     for table in draft.relations(database_id):
         if isinstance(table, TableDescriptor):
             replace_idle(editor, table, with_present_types(table, draft))
+
+
+def visible_column(table: TableDescriptor, name: str) -> ColumnDescriptor:
+    """Find a column that users know of.  Raises UndefinedColumnError."""
+    column = table.column(name)
+    if column is None or column.hidden:
+        raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
+    return column

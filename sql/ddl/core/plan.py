@@ -11,6 +11,7 @@ Not here: changes of one table that take several steps (`dsdb.sql.ddl.tables.tab
 """
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TypeAlias, TypeVar
 
 import msgspec
@@ -34,7 +35,7 @@ from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 T = TypeVar("T")
-Edit: TypeAlias = Callable[[CatalogEditor], Awaitable[tuple[Notice, ...]]]
+Edit: TypeAlias = Callable[[Execution, CatalogEditor], Awaitable[tuple[Notice, ...]]]
 """Changes the catalogue, and returns notices."""
 WAIT_S = 60.0
 """How long a statement waits, unless lock_timeout is set."""
@@ -49,18 +50,17 @@ class DdlPlan:
     is_writing = False
     is_reading = False
 
-    def __init__(self, tag: str, edit: Callable[[Execution], Edit]) -> None:
+    def __init__(self, tag: str, edit: Edit) -> None:
         self._tag = tag
         self._edit = edit
 
     async def run(self, execution: Execution) -> Result:
         """Change the catalogue, or the open transaction's draft of it."""
-        catalogs = execution.services.catalogs
         if not execution.is_in_block and execution.catalog.temporary_schema_id is not None and not must_be_alone(self._tag):
             await self._check_is_shared(execution)
-        edit = self._edit(execution)
+        edit = partial(self._edit, execution)
         if execution.is_in_block:
-            editor = CatalogEditor(execution.catalog, catalogs.take_id)
+            editor = draft_editor(execution)
             notices = await checked(edit, execution.session)(editor)
             busy = busy_table(editor)
             if busy is not None:
@@ -77,8 +77,8 @@ class DdlPlan:
         """
         if not self._tag.startswith(("DROP", "TRUNCATE")):
             raise BlockNeededError
-        trial = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
-        await self._edit(execution)(trial)
+        trial = draft_editor(execution)
+        await self._edit(execution, trial)
         if has_temporary(trial.changes, execution.catalog):
             raise BlockNeededError
 
@@ -100,14 +100,14 @@ def need_block(execution: Execution) -> None:
         raise NotAtOnceError
 
 
-async def edit_draft(edit: Callable[[CatalogEditor], None], execution: Execution) -> None:
+async def edit_draft(change: Callable[[CatalogEditor], None], execution: Execution) -> None:
     """Add a change that needs no work on rows to the transaction's draft."""
 
-    async def awaited(editor: CatalogEditor) -> tuple[Notice, ...]:
-        edit(editor)
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        change(editor)
         return ()
 
-    await DdlPlan("", lambda _: awaited).run(execution)
+    await DdlPlan("", edit).run(execution)
 
 
 class BusyTableError(Exception):
@@ -205,3 +205,8 @@ async def wait_for_change(table: TableDescriptor, execution: Execution, give_up_
         polls += 1
         if polls % _POLLS == 0:
             await catalogs.renew()
+
+
+def draft_editor(execution: Execution) -> CatalogEditor:
+    """Return an editor over the statement's version of the catalogue."""
+    return CatalogEditor(execution.catalog, execution.services.catalogs.take_id)

@@ -17,7 +17,6 @@ from dsdb.sql.text.plurals import counted
 
 SHOWN_MAX = 100
 """Dependent objects that an error or notice names, as in PostgreSQL."""
-CASCADE_HINT = "Use DROP ... CASCADE to drop the dependent objects too."
 
 
 def remove_objects(targets: Sequence[CatalogObject], graph: DependencyGraph, editor: CatalogEditor, *, cascade: bool) -> tuple[Notice, ...]:
@@ -25,12 +24,8 @@ def remove_objects(targets: Sequence[CatalogObject], graph: DependencyGraph, edi
     reached, silent = _reached(targets, graph)
     reported = [(each, needed) for each, needed in reached if each.key not in silent]
     if reported and not cascade:
-        what, pronoun = (targets[0].description, "it") if len(targets) == 1 else ("desired object(s)", "them")
-        raise DependentObjectsError(
-            f"cannot drop {what} because other objects depend on {pronoun}",
-            detail=_shown([f"{each.description} depends on {needed.description}" for each, needed in reported]),
-            hint=CASCADE_HINT,
-        )
+        detail = _shown([f"{each.description} depends on {needed.description}" for each, needed in reported])
+        raise dependents_error(targets[0].description if len(targets) == 1 else None, detail)
     # Whole objects go first, so that nothing edits the parts of a table that is dropped anyway.  Columns go last, after their indexes.
     for each in sorted([each for each, _ in reached], key=lambda each: (not each.object_id, each.is_column)):
         each.remove(editor)
@@ -39,6 +34,12 @@ def remove_objects(targets: Sequence[CatalogObject], graph: DependencyGraph, edi
     if len(lines) > 1:
         lines = [f"drop cascades to {len(lines)} other objects\nDETAIL:  {_shown(lines)}"]
     return tuple(map(Notice, lines))
+
+
+def dependents_error(dropped: str | None, detail: str) -> DependentObjectsError:
+    """Return the error for a missing CASCADE.  dropped: the description of the object; None for several."""
+    message = f"cannot drop {dropped or 'desired object(s)'} because other objects depend on {'it' if dropped else 'them'}"
+    return DependentObjectsError(message, detail=detail, hint="Use DROP ... CASCADE to drop the dependent objects too.")
 
 
 def _reached(

@@ -24,7 +24,7 @@ from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, DefaultGrant, Grant, Rig
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.ddl.core.checks import role_id_of
 from dsdb.sql.ddl.core.objects import CatalogObject, RelationObject, place_of
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit
+from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.graph import KINDS, ObjectGraph
 from dsdb.sql.ddl.routines.built_in import function_oid
 from dsdb.sql.ddl.routines.functions import Routine
@@ -71,13 +71,10 @@ class Granted(Protocol):
 def plan_grant(statement: GrantStatement) -> DdlPlan:
     """Plan GRANT or REVOKE."""
 
-    def start(execution: Execution) -> Edit:
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            return GrantChange(statement, editor, execution.session).run()
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        return GrantChange(statement, editor, execution.session).run()
 
-        return edit
-
-    return DdlPlan("REVOKE" if statement.is_revoked else "GRANT", start)
+    return DdlPlan("REVOKE" if statement.is_revoked else "GRANT", edit)
 
 
 class GrantChange:
@@ -244,30 +241,27 @@ def grant_on_built_in(name: ObjectName, statement: GrantStatement, role_ids: Col
 def plan_default_privileges(statement: DefaultPrivilegesStatement) -> DdlPlan:
     """Plan ALTER DEFAULT PRIVILEGES, which concerns the session's database."""
 
-    def start(execution: Execution) -> Edit:
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            session, catalog = execution.session, editor.catalog
-            access = Access(catalog, session.current_user)
-            creators = [role_id_of(name, editor, session) for name in statement.creators] or [access.role.role_id]
-            if not access.role.is_superuser and not role_ids(catalog, access.role, is_inherited=False).issuperset(creators):
-                raise InsufficientPrivilegeError("permission denied to change default privileges of other roles")
-            names = names_of(catalog, session)
-            schemas = [names.schema(name) for name in statement.schemas]
-            places = [0 if schema is None else schema.schema_id for schema in schemas] if statement.schemas else [None]
-            database = catalog.database(names.database)
-            assert database is not None, "the session's"
-            grants = database.default_grants
-            for creator_id in creators:
-                for place in places:
-                    for name in statement.grant.roles:
-                        grants = _with_default_grant(grants, creator_id, place, role_id_of(name, editor, session), statement)
-            editor.excused.add(("database", database.database_id))
-            editor.replace_database(database, msgspec.structs.replace(database, default_grants=grants))
-            return ()
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        session, catalog = execution.session, editor.catalog
+        access = Access(catalog, session.current_user)
+        creators = [role_id_of(name, editor, session) for name in statement.creators] or [access.role.role_id]
+        if not access.role.is_superuser and not role_ids(catalog, access.role, is_inherited=False).issuperset(creators):
+            raise InsufficientPrivilegeError("permission denied to change default privileges of other roles")
+        names = names_of(catalog, session)
+        schemas = [names.schema(name) for name in statement.schemas]
+        places = [0 if schema is None else schema.schema_id for schema in schemas] if statement.schemas else [None]
+        database = catalog.database(names.database)
+        assert database is not None, "the session's"
+        grants = database.default_grants
+        for creator_id in creators:
+            for place in places:
+                for name in statement.grant.roles:
+                    grants = _with_default_grant(grants, creator_id, place, role_id_of(name, editor, session), statement)
+        editor.excused.add(("database", database.database_id))
+        editor.replace_database(database, msgspec.structs.replace(database, default_grants=grants))
+        return ()
 
-        return edit
-
-    return DdlPlan("ALTER DEFAULT PRIVILEGES", start)
+    return DdlPlan("ALTER DEFAULT PRIVILEGES", edit)
 
 
 def _with_default_grant(

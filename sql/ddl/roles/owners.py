@@ -17,7 +17,7 @@ from dsdb.sql.catalog.rights import Access, role_ids
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.ddl.core.checks import new_owner_id, role_id_of
 from dsdb.sql.ddl.core.objects import CatalogObject, Place, place_of
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit, check_is_online
+from dsdb.sql.ddl.core.plan import DdlPlan, check_is_online
 from dsdb.sql.ddl.core.removal import remove_objects
 from dsdb.sql.ddl.databases import Database
 from dsdb.sql.ddl.graph import ObjectGraph
@@ -49,33 +49,30 @@ def _relationship(each: CatalogObject, role_id: int) -> str | None:
 def plan_owned(statement: OwnedStatement) -> DdlPlan:
     """Plan REASSIGN OWNED or DROP OWNED, which concern the session's database and the databases themselves."""
 
-    def start(execution: Execution) -> Edit:
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            session, catalog = execution.session, editor.catalog
-            ids = {role_id_of(name, editor, session) for name in statement.roles}
-            access = Access(catalog, session.current_user)
-            if not access.role.is_superuser and not ids <= role_ids(catalog, access.role, is_inherited=False):
-                raise InsufficientPrivilegeError("permission denied to reassign or drop objects of other roles")
-            place = place_of(catalog, session)
-            graph = ObjectGraph(place)
-            owned = [each for each in (*Database.every(place), *graph.objects) if each.owner_id in ids and each.is_owned_alone]
-            if statement.new_owner is not None:
-                owner_id = new_owner_id(statement.new_owner, editor, session)
-                await reassign_subscriptions(ids, owner_id, execution)
-                for each in owned:
-                    each.give(editor, owner_id)
-                return ()
-            if any(isinstance(each, Database) for each in owned):
-                raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
-            for each in (Database(place, place.database), *graph.objects):
-                _revoke_all(each, ids, editor)
-            notices = remove_objects(owned, graph, editor, cascade=statement.cascade)
-            check_is_online(editor, execution)
-            return notices
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        session, catalog = execution.session, editor.catalog
+        ids = {role_id_of(name, editor, session) for name in statement.roles}
+        access = Access(catalog, session.current_user)
+        if not access.role.is_superuser and not ids <= role_ids(catalog, access.role, is_inherited=False):
+            raise InsufficientPrivilegeError("permission denied to reassign or drop objects of other roles")
+        place = place_of(catalog, session)
+        graph = ObjectGraph(place)
+        owned = [each for each in (*Database.every(place), *graph.objects) if each.owner_id in ids and each.is_owned_alone]
+        if statement.new_owner is not None:
+            owner_id = new_owner_id(statement.new_owner, editor, session)
+            await reassign_subscriptions(ids, owner_id, execution)
+            for each in owned:
+                each.give(editor, owner_id)
+            return ()
+        if any(isinstance(each, Database) for each in owned):
+            raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
+        for each in (Database(place, place.database), *graph.objects):
+            _revoke_all(each, ids, editor)
+        notices = remove_objects(owned, graph, editor, cascade=statement.cascade)
+        check_is_online(editor, execution)
+        return notices
 
-        return edit
-
-    return DdlPlan("REASSIGN OWNED" if statement.new_owner is not None else "DROP OWNED", start)
+    return DdlPlan("REASSIGN OWNED" if statement.new_owner is not None else "DROP OWNED", edit)
 
 
 def _revoke_all(each: CatalogObject, role_ids: set[int], editor: CatalogEditor) -> None:

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID, check_not_predef
 from dsdb.sql.catalog.rights import Access, acting_role, has_only_root, role_ids
 from dsdb.sql.catalog.roles import ROOT_ID, Membership, RoleDescriptor
 from dsdb.sql.ddl.core.checks import PRESENT_USER
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit
+from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.core.removal import SHOWN_MAX
 from dsdb.sql.ddl.roles.grants import plan_default_privileges, plan_grant
 from dsdb.sql.ddl.roles.owners import named_by, plan_owned, present_subscriptions
@@ -86,20 +86,22 @@ def plan_role(statement: RoleStatement | RightsStatement) -> DdlPlan:
 
 
 def _planned(tag: str, edit: Callable[["_RoleChange"], Sequence[Notice]]) -> DdlPlan:
-    def start(execution: Execution) -> Edit:
-        async def run(editor: CatalogEditor) -> tuple[Notice, ...]:
-            change = _RoleChange(editor, execution.session, await editor.new_id() if tag == "CREATE ROLE" else ROOT_ID)
-            if tag in ("CREATE ROLE", "ALTER ROLE"):
-                settings = await execution.services.steering.settings()
-                change.password_chars_min = int(settings.get("password_chars_min", PASSWORD_CHARS_MIN))
-            if tag == "DROP ROLE":
-                change.schedules = await backup_schedules(execution.services.begin())
-                change.subscriptions = await present_subscriptions(execution)
-            return tuple(edit(change))
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        change = _RoleChange(editor, execution.session, await editor.new_id() if tag == "CREATE ROLE" else ROOT_ID)
+        if tag in ("CREATE ROLE", "ALTER ROLE"):
+            settings = await execution.services.steering.settings()
+            change.password_chars_min = int(settings.get("password_chars_min", PASSWORD_CHARS_MIN))
+        if tag == "DROP ROLE":
+            change.schedules = await backup_schedules(execution.services.begin())
+            change.subscriptions = await present_subscriptions(execution)
+        return tuple(edit(change))
 
-        return run
+    return DdlPlan(tag, edit)
 
-    return DdlPlan(tag, start)
+
+def _check_not_reserved(name: str) -> None:
+    if name in _RESERVED or name.startswith("pg_"):
+        raise ReservedNameError(f'role name "{name}" is reserved')
 
 
 class _RoleChange:
@@ -119,8 +121,7 @@ class _RoleChange:
         catalog, name = self._editor.catalog, statement.name
         if not self._present.creates_roles and not self._present.is_superuser:
             raise InsufficientPrivilegeError("permission denied to create role", hint="It needs the attribute CREATEROLE.")
-        if name in _RESERVED or name.startswith("pg_"):
-            raise ReservedNameError(f'role name "{name}" is reserved')
+        _check_not_reserved(name)
         if catalog.role(name) is not None:
             if statement.if_not_exists:
                 return (Notice(f'role "{name}" already exists, skipping', DuplicateObjectError.sqlstate),)
@@ -179,8 +180,7 @@ class _RoleChange:
     def _rename(self, role: RoleDescriptor, name: str) -> Sequence[Notice]:
         if role.role_id == ROOT_ID or role == self._present:
             raise FeatureNotSupportedError("session user cannot be renamed" if role.role_id else 'role "root" cannot be renamed')
-        if name in _RESERVED or name.startswith("pg_"):
-            raise ReservedNameError(f'role name "{name}" is reserved')
+        _check_not_reserved(name)
         if self._editor.catalog.role(name) is not None:
             raise DuplicateObjectError(f'role "{name}" already exists')
         self._editor.replace_role(role, msgspec.structs.replace(role, name=name))

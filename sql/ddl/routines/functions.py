@@ -9,7 +9,6 @@ Not here: DROP, COMMENT ON, RENAME TO, SET SCHEMA and OWNER TO (`dsdb.sql.ddl.ge
 """
 
 from collections.abc import Sequence
-from functools import partial
 from typing import Self
 
 import msgspec
@@ -27,7 +26,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.ddl.core.new_objects import names_for_new
 from dsdb.sql.ddl.core.objects import MemberObject, Place
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit
+from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.routines.text import create_aggregate_text, create_routine_text, routine_name
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -100,7 +99,7 @@ class CreateRoutinePlan(DdlPlan):
     """A planned CREATE FUNCTION or PROCEDURE."""
 
     def __init__(self, statement: CreateRoutineStatement, binder: StatementBinder) -> None:
-        super().__init__(statement.tag, lambda execution: partial(self._create, execution))
+        super().__init__(statement.tag, self._create)
         self._statement = statement
         self._binder = binder
         self._routine_id = 0
@@ -252,25 +251,22 @@ def check_replacement(old: RoutineDescriptor, new: RoutineDescriptor) -> None:
 def plan_alter_routine(statement: AlterRoutineStatement, binder: StatementBinder) -> DdlPlan:
     """Plan ALTER of a routine's options."""
 
-    def start(execution: Execution) -> Edit:
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            present = binder.for_catalog(editor.catalog)
-            routine = find_routine(statement.name, present.names)
-            present.access.check_schema(routine)
-            present.access.check_owner(routine)
-            check_is_no_aggregate(routine)
-            editor.put(_with_options(routine, statement.options, execution.session, present.access))
-            return ()
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+        present = binder.for_catalog(editor.catalog)
+        routine = find_routine(statement.name, present.names)
+        present.access.check_schema(routine)
+        present.access.check_owner(routine)
+        check_is_no_aggregate(routine)
+        editor.put(_with_options(routine, statement.options, execution.session, present.access))
+        return ()
 
-        return edit
-
-    return DdlPlan(statement.tag, start)
+    return DdlPlan(statement.tag, edit)
 
 
 def plan_create_aggregate(statement: CreateAggregateStatement, binder: StatementBinder) -> DdlPlan:
     """Plan CREATE AGGREGATE."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         names = await names_for_new(statement.name, editor, binder.session)
         schema, present = names.new_place(statement.name), binder.for_catalog(editor.catalog)
         new = RoutineDescriptor(
@@ -287,4 +283,4 @@ def plan_create_aggregate(statement: CreateAggregateStatement, binder: Statement
         editor.put(await _with_routine_id(new, editor, present.access, or_replace=statement.or_replace))
         return ()
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)

@@ -23,6 +23,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.errors.definitions import DuplicateFunctionError, InvalidFunctionDefinitionError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.aggregates import AlterOperatorStatement, CreateOperatorStatement
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 
 _replace = msgspec.structs.replace
@@ -73,7 +74,7 @@ class Operator(MemberObject[OperatorDescriptor]):
 def plan_create_operator(statement: CreateOperatorStatement, binder: StatementBinder) -> DdlPlan:
     """Plan CREATE OPERATOR."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         names = await names_for_new(statement.name, editor, binder.session)
         schema, present = names.new_place(statement.name), binder.for_catalog(editor.catalog)
         new = bind_operator(statement, 0 if schema is None else schema.schema_id, present)
@@ -88,7 +89,7 @@ def plan_create_operator(statement: CreateOperatorStatement, binder: StatementBi
             await _link(new, link, statement.attributes[link], editor, present)
         return ()
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 def _same_signature(operator: OperatorDescriptor, editor: CatalogEditor) -> OperatorDescriptor | None:
@@ -123,7 +124,7 @@ async def _link(new: OperatorDescriptor, link: str, parts: tuple[str, ...], edit
 def plan_alter_operator(statement: AlterOperatorStatement, binder: StatementBinder) -> DdlPlan:
     """Plan ALTER OPERATOR … SET."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         present = binder.for_catalog(editor.catalog)
         operator = find_operator(statement.name, present.names)
         present.access.check_schema(operator)
@@ -131,4 +132,4 @@ def plan_alter_operator(statement: AlterOperatorStatement, binder: StatementBind
         editor.put(with_estimators(operator, statement.estimators))
         return ()
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)

@@ -1,6 +1,6 @@
 """The state of an ALTER TABLE between its actions."""
 
-from collections.abc import Mapping
+from collections.abc import Sequence
 
 import msgspec
 
@@ -8,8 +8,8 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import with_columns
-from dsdb.sql.ddl.core.objects import DependencyGraph, GraphOf, place_of
-from dsdb.sql.errors import UndefinedColumnError
+from dsdb.sql.ddl.core.objects import DependencyGraph, GraphOf, place_of, visible_column
+from dsdb.sql.ddl.core.removal import dependents_error
 from dsdb.sql.parse.trees import ParseTree
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
@@ -48,18 +48,22 @@ class Alteration:
 
     def column(self, name: str) -> ColumnDescriptor:
         """Return a visible column.  Raises UndefinedColumnError."""
-        found = self.table.column(name)
-        if found is None or found.hidden:
-            raise UndefinedColumnError(f'column "{name}" of relation "{self.table.name}" does not exist')
-        return found
+        return visible_column(self.table, name)
 
     def replace_column(self, column: ColumnDescriptor, **changes: object) -> None:
         """Change some fields of a column, and the layout of new rows if that needs one."""
-        self.replace_columns({column.column_id: msgspec.structs.replace(column, **changes)})
+        new = msgspec.structs.replace(column, **changes)
+        self.table = with_columns(self.table, [new if each.column_id == column.column_id else each for each in self.table.columns])
 
-    def replace_columns(self, changed: Mapping[int, ColumnDescriptor]) -> None:
-        """Replace columns, by id."""
-        self.table = with_columns(self.table, [changed.get(column.column_id, column) for column in self.table.columns])
+    def cascade_to(self, dependents: Sequence[str], dropped: str, *, cascade: bool) -> None:
+        """Report the dependents of a dropped part, which the caller drops too.  Raises DependentObjectsError without `cascade`."""
+        if dependents and not cascade:
+            raise dependents_error(dropped, "\n".join([f"{each} depends on {dropped}" for each in dependents]))
+        self.notices += [Notice(f"drop cascades to {each}") for each in dependents]
+
+    def describe(self, column: ColumnDescriptor) -> str:
+        """Return how messages name a column."""
+        return f"column {column.name} of table {self.table.name}"
 
     def set_access(self, **changes: object) -> None:
         """Change the owner, row security, triggers or auditing, also in the version that steps begin with: they take these from it."""

@@ -27,7 +27,6 @@ from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.ddl.core.partition_rules import refuse_key_column
-from dsdb.sql.ddl.core.removal import CASCADE_HINT
 from dsdb.sql.ddl.sequences import add_own_sequences, alter_sequence, type_of_sequence
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.constraints import add_defined_key, drop_primary_key
@@ -36,7 +35,6 @@ from dsdb.sql.ddl.tables.policies import drop_policies
 from dsdb.sql.ddl.tables.renames import free_hidden_name
 from dsdb.sql.ddl.tables.triggers import drop_triggers
 from dsdb.sql.errors import (
-    DependentObjectsError,
     DuplicateColumnError,
     InvalidParameterError,
     InvalidTableDefinitionError,
@@ -113,16 +111,7 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
     column = alteration.column(action.name)
     refuse_key_column(table, column.name, alteration.editor.catalog, "drop")
     dependents = [other for other in table.columns if other.generated is not None and column.name in columns_in(other.generated)]
-    if dependents and not action.cascade:
-        raise DependentObjectsError(
-            f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
-            detail="\n".join(
-                f"column {other.name} of table {table.name} depends on column {column.name} of table {table.name}" for other in dependents
-            ),
-            hint=CASCADE_HINT,
-        )
-    for other in dependents:
-        alteration.notices.append(Notice(f"drop cascades to column {other.name} of table {table.name}"))
+    alteration.cascade_to(list(map(alteration.describe, dependents)), alteration.describe(column), cascade=action.cascade)
     for each in (*dependents, column):
         drop_policies(alteration, each, cascade=action.cascade)
         _check_exclusions(alteration, each, cascade=action.cascade)
@@ -139,28 +128,15 @@ def _check_exclusions(alteration: Alteration, column: ColumnDescriptor, *, casca
     for index in table.indexes:
         is_plain = column.column_id in (*[part.column_id for part in index.columns], *index.stored)
         if index.exclusion and not is_plain and uses_column(table, index, column.column_id):
-            if not cascade:
-                raise DependentObjectsError(
-                    f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
-                    detail=f"constraint {index.name} on table {table.name} depends on column {column.name} of table {table.name}",
-                    hint=CASCADE_HINT,
-                )
-            alteration.notices.append(Notice(f"drop cascades to constraint {index.name} on table {table.name}"))
+            alteration.cascade_to([f"constraint {index.name} on table {table.name}"], alteration.describe(column), cascade=cascade)
 
 
 def _drop_ttl(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
     """Drop the table's row TTL if it uses a column.  Raises DependentObjectsError without `cascade`."""
     table = alteration.table
-    if not ttl_uses_column(table, column.column_id):
-        return
-    if not cascade:
-        raise DependentObjectsError(
-            f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
-            detail=f"row TTL of table {table.name} depends on column {column.name} of table {table.name}",
-            hint=CASCADE_HINT,
-        )
-    alteration.notices.append(Notice(f"drop cascades to row TTL of table {table.name}"))
-    alteration.table = _replace(table, ttl=None)
+    if ttl_uses_column(table, column.column_id):
+        alteration.cascade_to([f"row TTL of table {table.name}"], alteration.describe(column), cascade=cascade)
+        alteration.table = _replace(table, ttl=None)
 
 
 async def _remove_column(column: ColumnDescriptor, alteration: Alteration, *, cascade: bool) -> None:
@@ -171,7 +147,7 @@ async def _remove_column(column: ColumnDescriptor, alteration: Alteration, *, ca
     for key in alteration.table.foreign_keys:
         if column_id in key.columns:
             drop_foreign_key(alteration, alteration.table, key)
-    drop_key_users(alteration, dropped, f"column {column.name} of table {table.name}", cascade=cascade)
+    drop_key_users(alteration, dropped, alteration.describe(column), cascade=cascade)
     if is_in_key:
         await drop_primary_key(alteration)
     table = alteration.table

@@ -7,11 +7,13 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table_or_view
+from dsdb.sql.bind.definitions.inherited_parts import with_index
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.ddl.core.objects import visible_column
 from dsdb.sql.ddl.tables.indexes import named_index
 from dsdb.sql.ddl.tables.table_change import TableChange, TableChangePlan
-from dsdb.sql.errors import UndefinedColumnError, UndefinedObjectError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.errors import UndefinedObjectError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.parse.schema.objects import CommentStatement
 
 _replace = msgspec.structs.replace
@@ -27,8 +29,7 @@ def plan_comment(statement: CommentStatement, binder: StatementBinder) -> TableC
                 raise UndefinedTableError(f'relation "{statement.name[-1]}" does not exist')
             table, index = found
             has_constraint = index is table.primary or index.is_constraint
-            commented = _replace(index, index_comment=statement.text) if has_constraint else _replace(index, comment=statement.text)
-            return TableChange(table, _with_index(table, commented))
+            return TableChange(table, with_index(table, index, **{"index_comment" if has_constraint else "comment": statement.text}))
         table = find_table_or_view(statement.name, editor.catalog, binder.session)
         if statement.part is None:
             if (statement.kind == "VIEW") != (table.query is not None):
@@ -41,24 +42,14 @@ def plan_comment(statement: CommentStatement, binder: StatementBinder) -> TableC
 
 
 def _on_column(table: TableDescriptor, name: str, text: str | None) -> TableDescriptor:
-    column = table.column(name)
-    if column is None or column.hidden:
-        raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
+    column = visible_column(table, name)
     return _replace(table, columns=tuple([_replace(each, comment=text) if each is column else each for each in table.columns]))
-
-
-def _with_index(table: TableDescriptor, new: IndexDescriptor) -> TableDescriptor:
-    return _replace(
-        table,
-        primary=new if table.primary.index_id == new.index_id else table.primary,
-        indexes=tuple([new if index.index_id == new.index_id else index for index in table.indexes]),
-    )
 
 
 def _on_constraint(table: TableDescriptor, name: str, text: str | None) -> TableDescriptor:
     for index in (table.primary, *(index for index in table.indexes if index.is_constraint)):
         if index.name == name:
-            return _with_index(table, _replace(index, comment=text))
+            return with_index(table, index, comment=text)
     changed = _replace(
         table,
         checks=tuple([_replace(check, comment=text) if check.name == name else check for check in table.checks]),

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit
+from dsdb.sql.ddl.core.plan import DdlPlan, draft_editor
 from dsdb.sql.ddl.sequences import add_own_sequences
 from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
@@ -39,28 +39,21 @@ def plan_create_table(create: CreateTable | CreateInvalidTable, binder: Statemen
     return DdlPlan("CREATE TABLE", partial(_create_table, create, binder))
 
 
-def _skip_table(create: CreateInvalidTable, execution: Execution) -> Edit:
+async def _skip_table(create: CreateInvalidTable, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
     """Raise the error of a definition, unless IF NOT EXISTS skips it."""
+    place = new_place(await names_for_new(create.name, editor, execution.session), editor.catalog, create.name, if_not_exists=True)
+    if not isinstance(place, Notice):
+        raise create.error
+    return (place,)
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-        place = new_place(await names_for_new(create.name, editor, execution.session), editor.catalog, create.name, if_not_exists=True)
-        if not isinstance(place, Notice):
-            raise create.error
+
+async def _create_table(create: CreateTable, binder: StatementBinder, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+    names = await names_for_new(create.name, editor, execution.session)
+    place = new_place(names, editor.catalog, create.name, if_not_exists=create.if_not_exists)
+    if isinstance(place, Notice):
         return (place,)
-
-    return edit
-
-
-def _create_table(create: CreateTable, binder: StatementBinder, execution: Execution) -> Edit:
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-        names = await names_for_new(create.name, editor, execution.session)
-        place = new_place(names, editor.catalog, create.name, if_not_exists=create.if_not_exists)
-        if isinstance(place, Notice):
-            return (place,)
-        editor.add_table(await new_table(create, place, editor, binder))
-        return ()
-
-    return edit
+    editor.add_table(await new_table(create, place, editor, binder))
+    return ()
 
 
 async def new_table(create: CreateTable, schema_id: int, editor: CatalogEditor, binder: StatementBinder) -> TableDescriptor:
@@ -95,13 +88,13 @@ class CreateTableAsPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Run the query, create the table, write the rows."""
-        create, editor = self._create, CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        create, editor = self._create, draft_editor(execution)
         names = await names_for_new(create.name, editor, execution.session)
         place = new_place(names, editor.catalog, create.name, if_not_exists=create.if_not_exists)
         if isinstance(place, Notice):
             return Result("CREATE TABLE AS", notices=(place,))
         found = await self._query.snapshot_table(execution) if create.has_data else None
-        await _create_table(create, self._binder, execution)(editor)
+        await _create_table(create, self._binder, execution, editor)
         check_changes(editor, execution.session)
         await add_to_draft(editor, execution)
         if found is None:

@@ -8,13 +8,13 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
-from dsdb.sql.ddl.core.objects import CatalogObject, place_of
-from dsdb.sql.ddl.core.removal import CASCADE_HINT, remove_objects
+from dsdb.sql.ddl.core.objects import CatalogObject
+from dsdb.sql.ddl.core.removal import dependents_error, remove_objects
 from dsdb.sql.ddl.routines.functions import Routine
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.objects import Column, Table
 from dsdb.sql.ddl.tables.policies import Policy
-from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, GroupingError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, GroupingError, SqlError
 from dsdb.sql.session.state.result import Notice
 
 _replace = msgspec.structs.replace
@@ -27,25 +27,13 @@ def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], w
     """
     table = alteration.table
     targets = {(table.table_id, index.name) for index in dropped}
-    routines = [
-        each
-        for each in Routine.every(place_of(alteration.editor.catalog, alteration.binder.session))
-        if alteration.editor.current(each.held)
-    ]
+    routines = [each for each in Routine.every(alteration.graph().place) if alteration.editor.current(each.held)]
     _drop_dependents(alteration, [each for each in routines if targets.intersection(conflict_targets(each.held))], what, cascade=cascade)
     left = [_key_of(index) for index in (table.primary, *table.indexes) if index not in dropped and index.unique]
     lost = [columns for index in dropped if index.unique and (columns := _key_of(index)) not in left]
     users = [(child, key) for child in alteration.children() for key in child.foreign_keys if _uses(key, table, lost)]
-    if not users:
-        return
-    if not cascade:
-        raise DependentObjectsError(
-            f"cannot drop {what} because other objects depend on it",
-            detail="\n".join(f"constraint {key.name} on table {child.name} depends on {what}" for child, key in users),
-            hint=CASCADE_HINT,
-        )
+    alteration.cascade_to([f"constraint {key.name} on table {child.name}" for child, key in users], what, cascade=cascade)
     for child, foreign_key in users:
-        alteration.notices.append(Notice(f"drop cascades to constraint {foreign_key.name} on table {child.name}"))
         drop_foreign_key(alteration, child, foreign_key)
         if child.table_id != table.table_id:
             alteration.editor.excused.add(("table", child.table_id))
@@ -82,7 +70,7 @@ def drop_views(alteration: Alteration, column: ColumnDescriptor, *, cascade: boo
     """Drop the views, routines and other tables' policies that use a column.  Raises DependentObjectsError without `cascade`."""
     table = alteration.table
     found = [each for each in _readers(alteration, column) if each.stored_in != ("table", table.table_id)]
-    _drop_dependents(alteration, found, f"column {column.name} of table {table.name}", cascade=cascade)
+    _drop_dependents(alteration, found, alteration.describe(column), cascade=cascade)
 
 
 def _readers(alteration: Alteration, column: ColumnDescriptor) -> list[CatalogObject]:
@@ -108,11 +96,7 @@ def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cas
                 continue
             what = f"default value for column {user.name} of table {known.name}"
             if not cascade:
-                raise DependentObjectsError(
-                    f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
-                    detail=f"{what} depends on sequence {own[user.identity.sequence_id]}",
-                    hint=CASCADE_HINT,
-                )
+                raise dependents_error(alteration.describe(column), f"{what} depends on sequence {own[user.identity.sequence_id]}")
             alteration.notices.append(Notice(f"drop cascades to {what}"))
             holder = alteration.other(known.table_id)
             columns = [_replace(each, identity=None) if each == user else each for each in holder.columns]
@@ -144,14 +128,8 @@ def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:
 
 
 def _drop_dependents(alteration: Alteration, found: Sequence[CatalogObject], what: str, *, cascade: bool) -> None:
-    if found and not cascade:
-        raise DependentObjectsError(
-            f"cannot drop {what} because other objects depend on it",
-            detail="\n".join(f"{each.description} depends on {what}" for each in found),
-            hint=CASCADE_HINT,
-        )
     if found:
-        alteration.notices += [Notice(f"drop cascades to {each.description}") for each in found]
+        alteration.cascade_to([each.description for each in found], what, cascade=cascade)
         alteration.notices += remove_objects(found, alteration.graph(), alteration.editor, cascade=True)
 
 

@@ -40,7 +40,7 @@ from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.core.partition_rules import note_partitions
-from dsdb.sql.ddl.core.plan import edit_draft, need_block
+from dsdb.sql.ddl.core.plan import draft_editor, edit_draft, need_block
 from dsdb.sql.ddl.tables.create import new_table
 from dsdb.sql.ddl.tables.indexes import named_index
 from dsdb.sql.ddl.tables.online.chunks import BlockParts
@@ -87,7 +87,7 @@ class CreatePartitionPlan:
         create, statement = self._create, self._create.partition
         assert statement is not None, "PARTITION OF"
         assert statement.bound is not None, "PARTITION OF"
-        editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        editor = draft_editor(execution)
         names = await names_for_new(create.name, editor, execution.session)
         place = new_place(names, editor.catalog, create.name, if_not_exists=create.if_not_exists)
         if isinstance(place, Notice):

@@ -33,11 +33,9 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.ddl.core.checks import role_id_of
 from dsdb.sql.ddl.core.objects import NORMAL, Address, Need
 from dsdb.sql.ddl.core.plan import DdlPlan
-from dsdb.sql.ddl.core.removal import CASCADE_HINT
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.objects import NamedPart
 from dsdb.sql.errors import (
-    DependentObjectsError,
     DuplicateObjectError,
     FeatureNotSupportedError,
     SqlError,
@@ -47,6 +45,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.rights.policies import AlterPolicyStatement, CreatePolicyStatement, PolicyStatement
 from dsdb.sql.parse.schema.alter_actions import SetRowSecurity
 from dsdb.sql.parse.trees import ParseTree
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import quoted_name, quoted_text
 
@@ -97,13 +96,13 @@ def plan_policy(statement: PolicyStatement, binder: StatementBinder) -> DdlPlan:
     """Plan a statement about policies."""
     find_table(statement.table, binder.catalog, binder.session)
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         table = find_table(statement.table, editor.catalog, binder.session)
         change = _PolicyChange(table, editor, binder.for_catalog(editor.catalog))
         editor.put(change.of(statement))
         return ()
 
-    return DdlPlan("CREATE POLICY" if isinstance(statement, CreatePolicyStatement) else "ALTER POLICY", lambda execution: edit)
+    return DdlPlan("CREATE POLICY" if isinstance(statement, CreatePolicyStatement) else "ALTER POLICY", edit)
 
 
 class _PolicyChange:
@@ -196,14 +195,10 @@ def drop_policies(alteration: Alteration, column: ColumnDescriptor, *, cascade: 
     """Drop the table's own policies that use a column.  Raises DependentObjectsError without `cascade`."""
     table = alteration.table
     users = [policy for policy in table.policies if policy.uses(table.table_id, column.column_id)]
-    if users and not cascade:
-        raise DependentObjectsError(
-            f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
-            detail=f"policy {users[0].name} on table {table.name} depends on column {column.name} of table {table.name}",
-            hint=CASCADE_HINT,
-        )
     if users:
-        alteration.notices += [Notice(f"drop cascades to policy {policy.name} on table {table.name}") for policy in users]
+        # The error names only the first.
+        described = [f"policy {policy.name} on table {table.name}" for policy in (users if cascade else users[:1])]
+        alteration.cascade_to(described, alteration.describe(column), cascade=cascade)
         alteration.set_access(policies=tuple([policy for policy in table.policies if policy not in users]))
 
 

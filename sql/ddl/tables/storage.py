@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.inherited_parts import with_index
 from dsdb.sql.bind.definitions.row_ttl import divide_options, with_ttl, without_ttl
 from dsdb.sql.bind.definitions.tables import checked_compression
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
@@ -109,8 +110,7 @@ def with_index_statistics(table: TableDescriptor, index_id: int, action: SetInde
         raise FeatureNotSupportedError("cannot alter statistics on a partitioned index", hint="Alter the indexes of the partitions.")
     targets = list(index.statistics_targets or [-1] * len(index.columns))
     targets[at] = _checked_target(action.target, notices)
-    changed = _replace(index, statistics_targets=tuple(targets) if max(targets) >= 0 else ())
-    return _with_indexes(table, lambda each: changed if each is index else each)
+    return with_index(table, index, statistics_targets=tuple(targets) if max(targets) >= 0 else ())
 
 
 def set_column_storage(action: SetColumnStorage, alteration: Alteration) -> None:

@@ -29,7 +29,7 @@ from dsdb.sql.catalog.transition import Work, has_work, next_step
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft, check_locked, commit_change
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
-from dsdb.sql.ddl.core.plan import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
+from dsdb.sql.ddl.core.plan import BusyTableError, deadline_of, draft_editor, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.ddl.tables.online.chunks import BlockParts
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change, begin_whole_change, is_cancelled
 from dsdb.sql.ddl.tables.online.table_work import TableWork
@@ -83,7 +83,7 @@ class TableChangePlan:
         if execution.is_in_block:
             return await self._run_in_block(execution)
         if execution.catalog.temporary_schema_id is not None:
-            editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+            editor = draft_editor(execution)
             found = await self._edit(editor)
             is_temporary = isinstance(found, TableChange) and found.old.schema_id == execution.catalog.temporary_schema_id
             if is_temporary or has_temporary(editor.changes, execution.catalog):
@@ -92,7 +92,7 @@ class TableChangePlan:
         return await self._run_online(execution)
 
     async def _run_in_block(self, execution: Execution) -> Result:
-        editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        editor = draft_editor(execution)
         try:
             change = await edit_idle(self._edit, editor)
         except BusyTableError as error:

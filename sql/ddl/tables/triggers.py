@@ -26,11 +26,9 @@ from dsdb.sql.catalog.search_path import refuse_system
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.ddl.core.objects import NORMAL, Address, Need
 from dsdb.sql.ddl.core.plan import DdlPlan
-from dsdb.sql.ddl.core.removal import CASCADE_HINT
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.objects import NamedPart
 from dsdb.sql.errors import (
-    DependentObjectsError,
     DuplicateObjectError,
     FeatureNotSupportedError,
     InsufficientPrivilegeError,
@@ -40,6 +38,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.schema.alter_actions import SetFiring
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import quoted_name, quoted_text
 
@@ -78,7 +77,7 @@ def plan_create_trigger(statement: CreateTriggerStatement, binder: StatementBind
     refuse_system(statement.table)
     binder.names.table(statement.table)
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         present = binder.for_catalog(editor.catalog)
         table = present.names.table(statement.table)
         new = read_trigger(statement, table, present)
@@ -103,7 +102,7 @@ def plan_create_trigger(statement: CreateTriggerStatement, binder: StatementBind
         editor.excused.add(("table", table.table_id))
         return ()
 
-    return DdlPlan(statement.tag, lambda execution: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 def set_firing(action: SetFiring, alteration: Alteration) -> None:
@@ -125,12 +124,9 @@ def set_firing(action: SetFiring, alteration: Alteration) -> None:
 def drop_triggers(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
     """Drop the triggers that name a column.  Raises DependentObjectsError without `cascade`."""
     table = alteration.table
-    users, what = [each for each in table.triggers if each.uses(column.column_id)], f"column {column.name} of table {table.name}"
-    if users and not cascade:
-        detail = "\n".join([f"trigger {each.name} on table {table.name} depends on {what}" for each in users])
-        raise DependentObjectsError(f"cannot drop {what} because other objects depend on it", detail=detail, hint=CASCADE_HINT)
-    if users:
-        alteration.notices += [Notice(f"drop cascades to trigger {each.name} on table {table.name}") for each in users]
+    if users := [each for each in table.triggers if each.uses(column.column_id)]:
+        described = [f"trigger {each.name} on table {table.name}" for each in users]
+        alteration.cascade_to(described, alteration.describe(column), cascade=cascade)
         alteration.set_access(triggers=tuple([each for each in table.triggers if each not in users]))
 
 

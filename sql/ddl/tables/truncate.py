@@ -14,7 +14,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.transition import completed
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit
+from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.execute.writes.triggers import compile_triggers
 from dsdb.sql.parse.phrases import OnlyName
@@ -58,25 +58,22 @@ def plan_truncate(statement: TruncateStatement, binder: StatementBinder) -> DdlP
     return TruncatePlan(statement, binder)
 
 
-def _edit(statement: TruncateStatement, execution: Execution) -> Edit:
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-        tables, notices = _tables(statement, editor.catalog, execution)
-        if not execution.is_in_block and any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers):
-            raise BlockNeededError
-        for table in tables:
-            editor.excused.add(("table", table.table_id))
-            editor.replace_table(table, _emptied(table))
-            for column in table.columns if statement.restart_identity else ():
-                sequence = editor.catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
-                is_parents = sequence is not None and table.partition_of is not None and sequence.owner_table_id != table.table_id
-                if sequence is not None and not column.hidden and not is_parents:
-                    again = msgspec.structs.replace(sequence, generation=sequence.generation + 1)
-                    editor.replace_sequence(sequence, again)
-                    Access(editor.catalog, execution.session.current_user).check_owner(table)
-                    editor.restart_sequence(again)
-        return notices
-
-    return edit
+async def _edit(statement: TruncateStatement, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
+    tables, notices = _tables(statement, editor.catalog, execution)
+    if not execution.is_in_block and any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers):
+        raise BlockNeededError
+    for table in tables:
+        editor.excused.add(("table", table.table_id))
+        editor.replace_table(table, _emptied(table))
+        for column in table.columns if statement.restart_identity else ():
+            sequence = editor.catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
+            is_parents = sequence is not None and table.partition_of is not None and sequence.owner_table_id != table.table_id
+            if sequence is not None and not column.hidden and not is_parents:
+                again = msgspec.structs.replace(sequence, generation=sequence.generation + 1)
+                editor.replace_sequence(sequence, again)
+                Access(editor.catalog, execution.session.current_user).check_owner(table)
+                editor.restart_sequence(again)
+    return notices
 
 
 def _tables(statement: TruncateStatement, catalog: Catalog, execution: Execution) -> tuple[list[TableDescriptor], tuple[Notice, ...]]:

@@ -131,7 +131,7 @@ class CompositePlan(DdlPlan):
     """A planned CREATE TYPE or ALTER TYPE."""
 
     def __init__(self, statement: CompositeStatement, binder: StatementBinder) -> None:
-        super().__init__(statement.tag, lambda execution: self._create if statement.is_new else self._alter)
+        super().__init__(statement.tag, self._create if statement.is_new else self._alter)
         self._statement = statement
         self._session = binder.session
 
@@ -141,7 +141,7 @@ class CompositePlan(DdlPlan):
             raise BlockNeededError
         return await super().run(execution)
 
-    async def _create(self, editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def _create(self, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         parts = self._statement.name
         names = await names_for_new(parts, editor, self._session)
         schema = names.new_place(parts)
@@ -156,7 +156,7 @@ class CompositePlan(DdlPlan):
         editor.put(_replace(_changed(empty, self._statement.changes, names, []), type_id=await editor.new_id()))
         return ()
 
-    async def _alter(self, editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def _alter(self, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         names, notices = names_of(editor.catalog, self._session), list[Notice]()
         old = find_composite(self._statement.name, names)
         Access(editor.catalog, self._session.current_user).check_owner(old)
@@ -173,7 +173,7 @@ class CompositePlan(DdlPlan):
 def plan_attribute_comment(parts: Sequence[str], name: str, text: str | None, binder: StatementBinder) -> DdlPlan:
     """Plan COMMENT ON COLUMN for an attribute."""
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         found = find_composite(parts, names_of(editor.catalog, binder.session))
         if name not in found.names:
             raise UndefinedColumnError(f'column "{name}" of relation "{found.name}" does not exist')
@@ -181,7 +181,7 @@ def plan_attribute_comment(parts: Sequence[str], name: str, text: str | None, bi
         editor.put(_replace(found, comments=tuple(comments)))
         return ()
 
-    return DdlPlan("COMMENT", lambda execution: edit)
+    return DdlPlan("COMMENT", edit)
 
 
 def find_composite(parts: Sequence[str], names: Names) -> CompositeDescriptor:

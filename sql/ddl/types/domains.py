@@ -132,7 +132,7 @@ class DomainPlan(DdlPlan):
     """A planned statement about a domain."""
 
     def __init__(self, statement: DomainStatement, binder: StatementBinder) -> None:
-        super().__init__(statement.tag, lambda execution: self._alter if statement.base is None else self._create)
+        super().__init__(statement.tag, self._alter if statement.base is None else self._create)
         self._statement = statement
         self._binder = binder
 
@@ -152,7 +152,7 @@ class DomainPlan(DdlPlan):
                 await _validate(table, positions, new, _newly_valid(old, new), binder, execution)
         return result
 
-    async def _create(self, editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def _create(self, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         statement = self._statement
         names = await names_for_new(statement.name, editor, self._binder.session)
         schema, name, binder = names.new_place(statement.name), statement.name[-1], self._binder.for_catalog(editor.catalog)
@@ -164,7 +164,7 @@ class DomainPlan(DdlPlan):
         editor.put(_replace(domain, type_id=await editor.new_id()))
         return ()
 
-    async def _alter(self, editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def _alter(self, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         binder, [action] = self._binder.for_catalog(editor.catalog), self._statement.actions
         old = find_domain(self._statement.name, binder.names)
         binder.access.check_schema(old)

@@ -11,6 +11,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import partial
 from typing import Any, Self
 
 import msgspec
@@ -125,7 +126,7 @@ def plan_create_type(statement: CreateTypeStatement, binder: StatementBinder) ->
     """Plan CREATE TYPE."""
     values = numbered(statement.labels)
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         place, access = place_of(editor.catalog, binder.session), Access(editor.catalog, binder.session.current_user)
         schema, database = place.names.new_place(statement.name), place.database
         schema_id = 0 if schema is None else schema.schema_id
@@ -136,20 +137,20 @@ def plan_create_type(statement: CreateTypeStatement, binder: StatementBinder) ->
         made.change(editor, owner_id=access.role.role_id, grants=first_grants(TYPE_GRANTS, "type", schema_id, access.role, database))
         return ()
 
-    return DdlPlan("CREATE TYPE", lambda execution: edit)
+    return DdlPlan("CREATE TYPE", edit)
 
 
 class AlterTypePlan(DdlPlan):
     """A planned ALTER TYPE.  announce: the first step of a label that is added, None for other changes."""
 
     def __init__(self, edit: Edit, announce: Edit | None) -> None:
-        super().__init__("ALTER TYPE", lambda execution: edit)
+        super().__init__("ALTER TYPE", edit)
         self._announce = announce
 
     async def run(self, execution: Execution) -> Result:
         """Change the type in one or two versions of the catalogue.  The draft of a transaction is published behind a fence instead."""
         if self._announce is not None and not execution.is_in_block and execution.catalog.temporary_schema_id is None:
-            await commit_change(self._announce, execution, execution.session.note_commit)
+            await commit_change(partial(self._announce, execution), execution, execution.session.note_commit)
         return await super().run(execution)
 
 
@@ -176,7 +177,7 @@ def plan_alter_type(statement: AlterTypeStatement, binder: StatementBinder, grap
 
 
 def _edit_of(statement: AlterTypeStatement, binder: StatementBinder, graph_of: GraphOf, change: Callable[[EnumLabels], EnumLabels]) -> Edit:
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         found = graph_of(place_of(editor.catalog, binder.session)).find(ObjectName(kind="TYPE", parts=statement.name))
         action = statement.action
         if not isinstance(found, Enum):

@@ -27,6 +27,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.user_types import CreateRangeType
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import cut_name, generated_name
 from dsdb.sql.types.builtin.ranges import family_of
@@ -88,7 +89,7 @@ def plan_range_type(statement: CreateRangeType, binder: StatementBinder) -> DdlP
         check_type_is_free(parts[-1], schema_id, place_of(editor.catalog, binder.session))
         return RangeName(await editor.new_id(), parts[-1], schema_id)
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         *path, name = statement.name
         subtype = _subtype(statement, binder.for_catalog(editor.catalog))
         default = (*path, cut_name(name.replace("range", "multirange", 1)) if "range" in name else generated_name(name, "", "multirange"))
@@ -109,7 +110,7 @@ def plan_range_type(statement: CreateRangeType, binder: StatementBinder) -> DdlP
             )
         return ()
 
-    return DdlPlan(statement.tag, lambda _: edit)
+    return DdlPlan(statement.tag, edit)
 
 
 def _subtype(statement: CreateRangeType, binder: StatementBinder) -> SqlType:

@@ -15,7 +15,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.functions.sessions.counter_functions import COUNTER_FUNCTIONS
-from dsdb.sql.pg_catalog.catalog_view import CatalogView, find_composite
+from dsdb.sql.pg_catalog.catalog_view import UTF8, CatalogView, find_composite
 from dsdb.sql.pg_catalog.functions.definitions import (
     get_constraintdef,
     get_indexdef,
@@ -169,7 +169,6 @@ def _port(shown: CatalogView, side: int) -> int | None:
     return ends[side][1] if ends else None
 
 
-_UTF8 = 6
 _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "ACCESS_RIGHTS": listed_rights,
     "LISTENING_CHANNELS": lambda shown: tuple([channel.name for channel in list(shown.execution.session.listener.channels)]),
@@ -191,8 +190,8 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "obj_description": object_comment,
     "pg_backend_pid": lambda shown: shown.execution.session.pid,
     "pg_blocking_pids": lambda shown, pid: shown.blockers.get(pid, ()),
-    "pg_char_to_encoding": lambda _, name: _UTF8 if name.upper().replace("-", "") == "UTF8" else -1,
-    "pg_encoding_to_char": lambda _, number: "UTF8" if number == _UTF8 else "",
+    "pg_char_to_encoding": lambda _, name: UTF8 if name.upper().replace("-", "") == "UTF8" else -1,
+    "pg_encoding_to_char": lambda _, number: "UTF8" if number == UTF8 else "",
     "pg_notification_queue_usage": lambda shown: queue_usage(shown.execution),
     "pg_get_constraintdef": get_constraintdef,
     "pg_get_expr": lambda _, text, __, is_pretty=False: pretty_expressions(text) if is_pretty else text,

@@ -18,13 +18,10 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, UndefinedObjectError
-from dsdb.sql.pg_catalog.catalog_view import CatalogView
+from dsdb.sql.pg_catalog.catalog_view import DEFAULT_TABLESPACE_OID, CatalogView
 from dsdb.sql.pg_catalog.postgres.statistics_rows import BLOCK_BYTES, estimated_bytes
 from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.keys import EVERYTHING, Span, index_prefix, prefix_span, table_prefix
-
-_DEFAULT_TABLESPACE = 1663
-"""The oid of pg_default, whose size everybody may ask for."""
 
 
 async def range_sizes(execution: Execution) -> list[tuple[Span, int]]:
@@ -92,8 +89,8 @@ def _database_size(shown: CatalogView, found: int | str) -> int:
 def _tablespace_size(shown: CatalogView, found: int | str) -> int:
     if isinstance(found, str) and found != "pg_default":
         raise UndefinedObjectError(f'tablespace "{found}" does not exist')
-    oid = _DEFAULT_TABLESPACE if isinstance(found, str) else found
-    if oid != _DEFAULT_TABLESPACE and not shown.access.has_role(READ_ALL_STATS):
+    oid = DEFAULT_TABLESPACE_OID if isinstance(found, str) else found
+    if oid != DEFAULT_TABLESPACE_OID and not shown.access.has_role(READ_ALL_STATS):
         raise InsufficientPrivilegeError(f"permission denied for tablespace with OID {oid}")
     return sum(size for _, size in shown.range_sizes)
 

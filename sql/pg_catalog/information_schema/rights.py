@@ -43,7 +43,7 @@ def _column_privileges(shown: VisibleDatabase) -> Iterator[Row]:
 
 
 def _usage_privileges(shown: VisibleDatabase) -> Iterator[Row]:
-    for domain in [each for each in shown.catalog.members(shown.database_id) if isinstance(each, DomainDescriptor)]:
+    for domain in shown.shown.members(DomainDescriptor):
         for grantor, grantee, right, is_grantable in granted_rights(shown, domain, 0, (Right.USAGE,)):
             place = (shown.name, schema_name(shown.catalog, domain), domain.name)
             yield (grantor, grantee, *place, "DOMAIN", right.name, yes_or_no(is_grantable))
@@ -56,7 +56,7 @@ def _usage_privileges(shown: VisibleDatabase) -> Iterator[Row]:
 
 def _type_privileges(shown: VisibleDatabase) -> Iterator[Row]:
     """Yield the rights on composite types, and on the row types of tables, which everybody may use."""
-    held: list[InSchema] = [each for each in shown.catalog.members(shown.database_id) if isinstance(each, CompositeDescriptor)]
+    held: list[InSchema] = shown.shown.members(CompositeDescriptor)
     relations = users_own(shown.catalog, shown.database_id, shown.catalog.relations(shown.database_id))
     tables = [each for each in relations if isinstance(each, TableDescriptor)]
     held += [msgspec.structs.replace(each, grants=(Grant(PUBLIC_ID, Right.USAGE),)) for each in tables]

@@ -15,20 +15,19 @@ from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
 from dsdb.sql.ddl.routines.text import default_text
 from dsdb.sql.pg_catalog.catalog_view import CatalogView
-from dsdb.sql.pg_catalog.information_schema.database import VisibleDatabase, specific_name, type_names
+from dsdb.sql.pg_catalog.information_schema.database import VisibleDatabase, specific_name, type_names, yes_or_no
 from dsdb.sql.pg_catalog.information_schema.rights import granted_rights
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
 _Fields: TypeAlias = dict[str, Datum]
 _MODES = {ArgumentMode.VARIADIC: "IN", ArgumentMode.TABLE: "OUT"}
-_YES = {True: "YES", False: "NO"}
 
 
 def routine_rows(listed: CatalogView, name: str) -> list[Row]:
     """Return the rows of one of the ROUTINE_TABLES."""
     shown, columns = VisibleDatabase(listed), [column.name for column in INFORMATION_TABLES[name].columns]
-    routines = [each for each in shown.catalog.members(shown.database_id) if isinstance(each, RoutineDescriptor)]
+    routines = shown.shown.members(RoutineDescriptor)
     visible = [each for each in routines if shown.access.rights(each) & Right.EXECUTE]
     rows = [_names(shown, each) | fields for each in visible for fields in ROUTINE_TABLES[name](shown, each)]
     return [tuple(map(row.get, columns)) for row in rows]
@@ -43,7 +42,7 @@ def _names(shown: VisibleDatabase, routine: RoutineDescriptor) -> _Fields:
 
 
 def _routine(shown: VisibleDatabase, routine: RoutineDescriptor) -> Iterator[_Fields]:
-    result = (*type_names(shown, routine.result), shown.name, "0", _YES[routine.is_strict])
+    result = (*type_names(shown, routine.result), shown.name, "0", yes_or_no(routine.is_strict))
     of_function = ("data_type", "type_udt_schema", "type_udt_name", "type_udt_catalog", "dtd_identifier", "is_null_call")
     yield {
         **({} if routine.is_procedure else dict(zip(of_function, result))),
@@ -52,7 +51,7 @@ def _routine(shown: VisibleDatabase, routine: RoutineDescriptor) -> Iterator[_Fi
         "routine_definition": routine.source if shown.access.owns(routine.owner_id) else None,
         "external_language": routine.language.upper(),
         "parameter_style": "GENERAL",
-        "is_deterministic": _YES[routine.volatility == "i"],
+        "is_deterministic": yes_or_no(routine.volatility == "i"),
         "sql_data_access": "MODIFIES",
         "schema_level_routine": "YES",
         "max_dynamic_result_sets": 0,
@@ -77,7 +76,7 @@ def _parameters(shown: VisibleDatabase, routine: RoutineDescriptor) -> Iterator[
 
 def _privileges(shown: VisibleDatabase, routine: RoutineDescriptor) -> Iterator[_Fields]:
     for grantor, grantee, right, is_grantable in granted_rights(shown, routine, 0, (Right.EXECUTE,)):
-        yield {"grantor": grantor, "grantee": grantee, "privilege_type": right.name, "is_grantable": _YES[is_grantable]}
+        yield {"grantor": grantor, "grantee": grantee, "privilege_type": right.name, "is_grantable": yes_or_no(is_grantable)}
 
 
 def _own_privileges(shown: VisibleDatabase, routine: RoutineDescriptor) -> Iterator[_Fields]:

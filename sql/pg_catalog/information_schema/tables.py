@@ -56,7 +56,7 @@ _OF_EVERY_VIEW = {"tables": ("VIEW", None, None, None, None, None, "NO", "NO", N
 def information_rows(shown: CatalogView, name: str) -> list[Row]:
     """Return the rows of one of these tables, for the objects that are shown."""
     width = len(INFORMATION_TABLES[name].columns)
-    rows = [*_TABLES.get(name, _no_rows)(VisibleDatabase(shown)), *_built_in_rows(shown, name)]
+    rows = [*(_TABLES[name](VisibleDatabase(shown)) if name in _TABLES else ()), *_built_in_rows(shown, name)]
     assert all(len(row) == width for row in rows), name
     return rows
 
@@ -155,8 +155,7 @@ def _domain_place(shown: VisibleDatabase, domain: DomainDescriptor, name: str | 
 
 
 def _listed_domains(shown: VisibleDatabase) -> list[DomainDescriptor]:
-    members = shown.catalog.members(shown.database_id) if shown.shown.has_others else ()
-    return [each for each in members if isinstance(each, DomainDescriptor)]
+    return shown.shown.members(DomainDescriptor) if shown.shown.has_others else []
 
 
 def _domains(shown: VisibleDatabase) -> Iterator[Row]:
@@ -175,7 +174,7 @@ def _collation_place(shown: VisibleDatabase, type_: SqlType) -> Row:
 
 
 def _collations(shown: VisibleDatabase) -> Iterator[Row]:
-    own = [each.collation for each in shown.catalog.members(shown.database_id) if isinstance(each, CollationDescriptor)]
+    own = [each.collation for each in shown.shown.members(CollationDescriptor)]
     yield (shown.name, PG_CATALOG, DEFAULT_NAME, "NO PAD")
     yield from ((*_collation_place(shown, TEXT.with_collation(each)), "NO PAD") for each in (*built_in_collations(), *own))
 
@@ -212,8 +211,7 @@ def _column_types(shown: VisibleDatabase) -> Iterator[Row]:
 
 
 def _listed_composites(shown: VisibleDatabase) -> list[CompositeDescriptor]:
-    members = shown.catalog.members(shown.database_id)
-    return [each for each in members if isinstance(each, CompositeDescriptor) and shown.access.rights(each) & Right.USAGE]
+    return [each for each in shown.shown.members(CompositeDescriptor) if shown.access.rights(each) & Right.USAGE]
 
 
 def _composite_types(shown: VisibleDatabase) -> Iterator[Row]:
@@ -374,8 +372,8 @@ def _described_types(shown: VisibleDatabase) -> Iterator[Row]:
     yield from ((*row[:3], "USER-DEFINED TYPE", str(row[4])) for row in _attributes(shown))
     yield from ((*row[:3], "TABLE", str(row[4])) for row in _columns(shown))
     yield from ((*_domain_place(shown, domain), "DOMAIN", "1") for domain in _listed_domains(shown))
-    for routine in shown.catalog.members(shown.database_id):
-        if isinstance(routine, RoutineDescriptor) and shown.access.rights(routine) & Right.EXECUTE:
+    for routine in shown.shown.members(RoutineDescriptor):
+        if shown.access.rights(routine) & Right.EXECUTE:
             place = (shown.name, schema_name(shown.catalog, routine), specific_name(routine), "ROUTINE")
             yield from ((*place, str(position)) for position in range(1, len(routine.arguments) + 1))
             yield (*place, None if routine.is_procedure else "0")
@@ -433,10 +431,6 @@ def _check_routines(shown: VisibleDatabase) -> Iterator[Row]:
     checks = [(_domain_place(shown, domain, each.name), each.expression) for domain in _listed_domains(shown) for each in domain.checks]
     checks += [(shown.of_table(table, each.name), each.expression) for table in shown.tables for each in _checks(table)]
     return ((*place, *called) for place, text in checks for called in _called_routines(shown, text))
-
-
-def _no_rows(_: VisibleDatabase) -> Iterator[Row]:
-    return iter(())
 
 
 _TABLES: dict[str, Callable[[VisibleDatabase], Iterator[Row]]] = {

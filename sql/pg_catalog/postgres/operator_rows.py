@@ -13,12 +13,11 @@ from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, OperatorClass, key_types, ordering_class
-from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.ddl.routines.built_in import COMPARISONS, FUNCTION_ENTRIES, OPERATORS, function_oid, operator_entry
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.general import ORDERED_SETS
-from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows
-from dsdb.sql.pg_catalog.postgres.type_rows import _CATALOG_ID
+from dsdb.sql.pg_catalog.catalog_view import PG_CATALOG_OID, CatalogView, Fields, Rows
+from dsdb.sql.pg_catalog.postgres.type_rows import PG_CATALOG_OID
 from dsdb.sql.types.sql_type import SqlType
 
 _FUNCTION_OIDS = {entry.overload.key: entry.oid for entry in FUNCTION_ENTRIES}
@@ -39,8 +38,8 @@ def aggregate_rows(shown: CatalogView) -> Rows:
         if entry.overload.kind is FunctionKind.AGGREGATE:
             own: Fields = {"aggkind": "o", "aggnumdirectargs": len(entry.arguments) - 1} if entry.name in ORDERED_SETS else {}
             yield usual | own | {"aggfnoid": entry.oid}
-    for each in shown.catalog.members(shown.database_id):
-        if isinstance(each, RoutineDescriptor) and each.aggregate is not None:
+    for each in shown.members(RoutineDescriptor):
+        if each.aggregate is not None:
             yield usual | _of_aggregate(each, each.aggregate)
 
 
@@ -72,11 +71,11 @@ def _of_implementation(own: Implementation, start: str) -> Fields:
 def operator_rows(shown: CatalogView) -> Rows:
     """Yield pg_operator."""
     for oid, each in OPERATORS.items():
-        place: Fields = {"oid": oid, "oprname": each.symbol, "oprnamespace": SCHEMA_OIDS[PG_CATALOG], "oprowner": ROOT_OID}
+        place: Fields = {"oid": oid, "oprname": each.symbol, "oprnamespace": PG_CATALOG_OID, "oprowner": ROOT_OID}
         for column, symbol in zip(("oprcom", "oprnegate"), COMPARISONS.get(each.symbol, ())):
             place[column] = _OPERATOR_OIDS.get((symbol, each.left, each.right), 0) if each.left == each.right else 0
         yield place | {"oprkind": "b" if each.left else "l", "oprleft": each.left, "oprright": each.right, "oprresult": each.result}
-    yield from (_of_operator(each) for each in shown.catalog.members(shown.database_id) if isinstance(each, OperatorDescriptor))
+    yield from (_of_operator(each) for each in shown.members(OperatorDescriptor))
 
 
 def _of_operator(operator: OperatorDescriptor) -> Fields:
@@ -134,7 +133,7 @@ FAMILY_OIDS = {(each.method, family_name(each)): each.oid for each in sorted(OPE
 
 def family_rows(_: CatalogView) -> Rows:
     """Yield pg_opfamily."""
-    place: Fields = {"opfnamespace": SCHEMA_OIDS[PG_CATALOG], "opfowner": ROOT_OID}
+    place: Fields = {"opfnamespace": PG_CATALOG_OID, "opfowner": ROOT_OID}
     for (method, name), oid in FAMILY_OIDS.items():
         yield place | {"oid": oid, "opfmethod": ACCESS_METHODS[method].oid, "opfname": name}
 
@@ -161,6 +160,6 @@ def member_rows(_: CatalogView) -> Rows:
 def operator_class_rows(_: CatalogView) -> Rows:
     """Yield pg_opclass."""
     for found in OPERATOR_CLASSES.values():
-        place: Fields = {"opcmethod": ACCESS_METHODS[found.method].oid, "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
+        place: Fields = {"opcmethod": ACCESS_METHODS[found.method].oid, "opcnamespace": PG_CATALOG_OID, "opcowner": ROOT_OID}
         place["opcfamily"] = FAMILY_OIDS[found.method, family_name(found)]
         yield place | {"oid": found.oid, "opcname": found.name, "opcintype": found.type_oid, "opcdefault": found.is_default}

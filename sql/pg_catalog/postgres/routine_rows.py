@@ -34,9 +34,8 @@ _ITEM_TYPES = {TypeName.ANYARRAY: TypeName.ANYELEMENT, TypeName.ANYCOMPATIBLEARR
 def function_rows(shown: CatalogView) -> Rows:
     """Yield pg_proc."""
     yield from map(_built_in_row, FUNCTION_ENTRIES)
-    for routine in shown.catalog.members(shown.database_id):
-        if isinstance(routine, RoutineDescriptor):
-            yield _routine_row(shown, routine) | _argument_fields(shown, routine)
+    for routine in shown.members(RoutineDescriptor):
+        yield _routine_row(shown, routine) | _argument_fields(shown, routine)
 
 
 def _built_in_row(entry: FunctionEntry) -> Fields:

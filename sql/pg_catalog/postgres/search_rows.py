@@ -3,17 +3,16 @@
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid
 from dsdb.sql.functions.search.dictionaries import DICTIONARIES, UNACCENT, mapping_of, stop_words
 from dsdb.sql.functions.search.tokens import PARSER_OID, TOKEN_TYPES
-from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows
+from dsdb.sql.pg_catalog.catalog_view import PG_CATALOG_OID, CatalogView, Fields, Rows
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
 
-_CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _TEMPLATES = {SIMPLE: 3_727, "snowball": 13_400, UNACCENT: 13_398}
 
 
 def configuration_rows(shown: CatalogView) -> Rows:
     """Yield pg_ts_config."""
     for name, oid in CONFIGURATIONS.items():
-        yield {"oid": oid, "cfgname": name, "cfgnamespace": _CATALOG_ID, "cfgowner": ROOT_OID, "cfgparser": PARSER_OID}
+        yield {"oid": oid, "cfgname": name, "cfgnamespace": PG_CATALOG_OID, "cfgowner": ROOT_OID, "cfgparser": PARSER_OID}
     for each in shown.names.configurations():
         row: Fields = {"oid": object_oid(each.configuration_id), "cfgname": each.name, "cfgparser": PARSER_OID}
         yield row | {"cfgnamespace": schema_oid(each.schema_id), "cfgowner": role_oid(each.owner_id)}
@@ -39,16 +38,16 @@ def dictionary_rows(_: CatalogView) -> Rows:
     for name, oid in DICTIONARIES.items():
         language = name.removesuffix("_stem")
         options = f"language = '{language}'" + (f", stopwords = '{language}'" if language in stop_words() else "")
-        row: Fields = {"oid": oid, "dictname": name, "dictnamespace": _CATALOG_ID, "dictowner": ROOT_OID}
+        row: Fields = {"oid": oid, "dictname": name, "dictnamespace": PG_CATALOG_OID, "dictowner": ROOT_OID}
         yield row | {"dicttemplate": _TEMPLATES.get(name, _TEMPLATES["snowball"]), "dictinitoption": None if name == language else options}
 
 
 def parser_rows(_: CatalogView) -> Rows:
     """Yield pg_ts_parser."""
-    yield {"oid": PARSER_OID, "prsname": "default", "prsnamespace": _CATALOG_ID}
+    yield {"oid": PARSER_OID, "prsname": "default", "prsnamespace": PG_CATALOG_OID}
 
 
 def template_rows(_: CatalogView) -> Rows:
     """Yield pg_ts_template."""
     for name, oid in _TEMPLATES.items():
-        yield {"oid": oid, "tmplname": name, "tmplnamespace": _CATALOG_ID}
+        yield {"oid": oid, "tmplname": name, "tmplnamespace": PG_CATALOG_OID}

@@ -14,7 +14,7 @@ from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
-from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows, Wanted
+from dsdb.sql.pg_catalog.catalog_view import DEFAULT_TABLESPACE_OID, PG_CATALOG_OID, SCHEMA_OIDS, UTF8, CatalogView, Fields, Rows, Wanted
 from dsdb.sql.pg_catalog.postgres.access_lists import shown_list
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, UNRESERVED
@@ -36,12 +36,9 @@ from dsdb.sql.types.times.zone_abbreviations import CHANGING, FIXED, OF_SUMMER
 _DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants
 _USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
 _DEFAULT_COLLATION: Fields = {"collprovider": "d", "collisdeterministic": True, "collencoding": -1}
-_CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
-_UTF8 = 6
 _ZONE_VALUES = 20
 """Reading a time zone takes as long as so many values."""
 TABLESPACE = "pg_default"
-_TABLESPACE_ID = 1_663
 _ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
 _CATEGORIES = (
     (UNRESERVED, "U", "unreserved"),
@@ -79,12 +76,12 @@ def database_rows(shown: CatalogView) -> Rows:
             "datacl": None
             if database.grants == _DATABASE_GRANTS
             else shown_list(shown, "d", database.owner_id, database.grants, is_always=True),
-            "encoding": _UTF8,
+            "encoding": UTF8,
             "datlocprovider": "c" if database.icu_locale is None else "i",
             "datistemplate": database.is_template,
             "datallowconn": database.allows_connections,
             "datconnlimit": database.connections_max,
-            "dattablespace": _TABLESPACE_ID,
+            "dattablespace": DEFAULT_TABLESPACE_OID,
             "datcollate": database.lc_collate,
             "datctype": database.lc_ctype,
             "daticulocale": database.icu_locale,
@@ -120,7 +117,7 @@ def default_acl_rows(shown: CatalogView) -> Rows:
 
 def tablespace_rows(_: CatalogView) -> Rows:
     """Yield pg_tablespace."""
-    yield {"oid": _TABLESPACE_ID, "spcname": TABLESPACE, "spcowner": ROOT_OID}
+    yield {"oid": DEFAULT_TABLESPACE_OID, "spcname": TABLESPACE, "spcowner": ROOT_OID}
 
 
 def access_method_rows(_: CatalogView) -> Rows:
@@ -132,16 +129,15 @@ def access_method_rows(_: CatalogView) -> Rows:
 def collation_rows(shown: CatalogView) -> Rows:
     """Yield pg_collation."""
     yield from _built_in_collations()
-    for each in shown.catalog.members(shown.database.database_id):
-        if isinstance(each, CollationDescriptor):
-            place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
-            named: Fields = {"oid": object_oid(each.collation_id), "collname": each.name}
-            yield place | named | _collation(each.collation, each.libc_locale)
+    for each in shown.members(CollationDescriptor):
+        place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
+        named: Fields = {"oid": object_oid(each.collation_id), "collname": each.name}
+        yield place | named | _collation(each.collation, each.libc_locale)
 
 
 @functools.cache
 def _built_in_collations() -> list[Fields]:
-    place: Fields = {"collnamespace": _CATALOG_ID, "collowner": ROOT_OID}
+    place: Fields = {"collnamespace": PG_CATALOG_OID, "collowner": ROOT_OID}
     rows: list[Fields] = [{**place, "oid": DEFAULT_OID, "collname": DEFAULT_NAME, **_DEFAULT_COLLATION}]
     for each in built_in_collations():
         fields = _collation(each, None if is_of_icu(each.name) else each.name)
@@ -177,11 +173,6 @@ async def time_zone_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
 @functools.cache
 def _zone_names() -> list[str]:
     return sorted(zoneinfo.available_timezones())
-
-
-def no_rows(_: CatalogView) -> Rows:
-    """Yield nothing: dsdb has no objects of this kind."""
-    return iter(())
 
 
 def keyword_rows(_: CatalogView) -> Rows:

@@ -154,7 +154,7 @@ def with_live_columns(shown: CatalogView, table: TableDescriptor, rows: Sequence
 
 
 def _produced(name: str, shown: CatalogView) -> Iterator[Row]:
-    return _as_rows(name, _TABLES.get(name, server_rows.no_rows)(shown))
+    return _as_rows(name, _TABLES[name](shown) if name in _TABLES else ())
 
 
 def _as_rows(name: str, rows: Iterable[Fields]) -> Iterator[Row]:

@@ -28,7 +28,14 @@ from dsdb.sql.ddl.types.domains import Domain
 from dsdb.sql.ddl.types.enums import Enum
 from dsdb.sql.ddl.types.ranges import RangeType
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
-from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows, composites
+from dsdb.sql.pg_catalog.catalog_view import (
+    PG_CATALOG_OID,
+    SCHEMA_OIDS,
+    CatalogView,
+    Fields,
+    Rows,
+    composites,
+)
 from dsdb.sql.pg_catalog.postgres.access_lists import object_list
 from dsdb.sql.text.names import array_name
 from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES, family_of
@@ -46,7 +53,6 @@ from dsdb.sql.types.type_ids import (
 )
 from dsdb.storage.datum import Datum
 
-_CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _CASTS_FROM = 13_100
 _ELEMENTS = {"int2vector": TypeName.SMALLINT, "oidvector": TypeName.OID, "name": TypeName.INTERNAL_CHAR}
 """Types that take subscripts although they are no array types, with the types of their items."""
@@ -108,7 +114,7 @@ def _own_types() -> Rows:
 
 def _domain_types(shown: CatalogView) -> Rows:
     """Yield the domains, with their arrays."""
-    for domain in domains(shown):
+    for domain in shown.members(DomainDescriptor):
         type_, base = domain.defined_type, domain.defined_type.base
         oid, array = type_oid(type_), type_oid(array_of(type_))
         place: Fields = {"typnamespace": schema_oid(domain.schema_id), "typowner": role_oid(domain.owner_id)}
@@ -121,13 +127,9 @@ def _domain_types(shown: CatalogView) -> Rows:
         yield _type(array_entry(entry_of(base))) | place | own
 
 
-def _user_ranges(shown: CatalogView) -> list[RangeTypeDescriptor]:
-    return [each for each in shown.catalog.members(shown.database.database_id) if isinstance(each, RangeTypeDescriptor)]
-
-
 def _range_types(shown: CatalogView) -> Rows:
     """Yield users' ranges and multiranges, with their arrays."""
-    for held in _user_ranges(shown):
+    for held in shown.members(RangeTypeDescriptor):
         oid, array = type_oid(held.defined_type), type_oid(array_of(held.defined_type))
         like = entry_of(RANGE_FAMILIES[-1].multiple if held.is_multirange else RANGE_FAMILIES[-1].single)
         place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
@@ -140,7 +142,7 @@ def _type(entry: TypeEntry) -> Fields:
     return {
         "oid": entry.oid,
         "typname": entry.name,
-        "typnamespace": _CATALOG_ID,
+        "typnamespace": PG_CATALOG_OID,
         "typowner": ROOT_OID,
         "typlen": entry.size,
         "typbyval": entry.size in (1, 2, 4, 8),
@@ -171,7 +173,10 @@ def enum_rows(shown: CatalogView) -> Rows:
 
 def range_rows(shown: CatalogView) -> Rows:
     """Yield pg_range.  No range has functions of its own."""
-    for family in (*RANGE_FAMILIES, *[family_of(each.defined_type) for each in _user_ranges(shown) if not each.is_multirange]):
+    for family in (
+        *RANGE_FAMILIES,
+        *[family_of(each.defined_type) for each in shown.members(RangeTypeDescriptor) if not each.is_multirange],
+    ):
         ordering = ordering_class(family.subtype)
         yield {
             "rngtypid": type_oid(family.single),
@@ -190,11 +195,6 @@ def cast_rows(_: CatalogView) -> Rows:
     for oid, (source, target, context) in enumerate(casts, start=_CASTS_FROM):
         how: Fields = {"castcontext": _CONTEXTS[context], "castmethod": "b" if cast_function(source, target) is None else "f"}
         yield how | {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target)}
-
-
-def domains(shown: CatalogView) -> list[DomainDescriptor]:
-    """List the domains of the database."""
-    return [each for each in shown.catalog.members(shown.database.database_id) if isinstance(each, DomainDescriptor)]
 
 
 def domain_fields(shown: CatalogView, domain: DomainDescriptor) -> dict[str, Datum]:
@@ -221,7 +221,7 @@ def base_fields(base: SqlType) -> dict[str, Datum]:
 
 def domain_constraint_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
     """Yield the rows of pg_constraint."""
-    for domain in domains(shown):
+    for domain in shown.members(DomainDescriptor):
         for oid, check in domain_check_oids(domain):
             yield {
                 "oid": oid,

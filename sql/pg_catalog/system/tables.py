@@ -9,6 +9,7 @@ Invariants:
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
 
 import msgspec
 import trio
@@ -36,6 +37,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.storage.keys import EVERYTHING, KEY_MIN, Span, prefix_span, table_prefix
 from dsdb.storage.timestamp import to_milliseconds
 
+T = TypeVar("T")
 PAUSE_ROWS = 200
 """Ranges after which other tasks may run, some milliseconds."""
 
@@ -48,6 +50,13 @@ async def system_rows(execution: Execution, table: TableDescriptor) -> Sequence[
     assert sequence is not None, "the statement was planned for this version of the catalogue"
     last_value, is_called = await sequence_position(execution, sequence)
     return [(last_value, 0, is_called)]
+
+
+async def answers_of(question: Awaitable[tuple[T, Sequence[str]]], execution: Execution) -> T:
+    """Return the answers of all nodes to a question, and warn the client of each node that has not answered."""
+    found, missing = await question
+    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    return found
 
 
 async def cluster_settings(execution: Execution) -> dict[str, float]:
@@ -71,20 +80,7 @@ async def job_rows(execution: Execution) -> list[Row]:
     """Return a row for each job."""
     viewer = Viewer(execution)
     return [
-        (
-            job.kind,
-            job.range_id,
-            job.node_id,
-            what,
-            job.started_us,
-            job.left,
-            job.unit,
-            job.job_id,
-            job.state,
-            job.done,
-            why,
-            job.ended_us,
-        )
+        (job.kind, job.range_id, job.node_id, what, job.started_us, job.left, job.unit, job.job_id, job.state, job.done, why, job.ended_us)
         for job in await execution.services.steering.jobs()
         for what, why in [viewer.job_texts(job)]
     ]
