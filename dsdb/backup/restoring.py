@@ -46,9 +46,9 @@ from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
 from dsdb.sql.ddl.core.checks import check_changes
-from dsdb.sql.ddl.tables.online.chunks import BlockParts, OnlineParts
+from dsdb.sql.ddl.tables.online.chunks import BlockChunks, OnlineChunks
+from dsdb.sql.ddl.tables.online.index_backfill import load_index
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
-from dsdb.sql.ddl.tables.online.index_fill import load_index
 from dsdb.sql.errors import (
     DataCorruptedError,
     DuplicateDatabaseError,
@@ -364,7 +364,7 @@ class _Load:
                 raise self._altered()
             return True
 
-        parts = BlockParts(execution) if is_block else OnlineParts(services, is_due, lambda _: None, services.now())
+        parts = BlockChunks(execution) if is_block else OnlineChunks(services, is_due, lambda _: None, services.now())
         for index in table.indexes:
             await load_index(target, index.index_id, binder, services, parts)
             if not is_block:

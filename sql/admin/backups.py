@@ -168,7 +168,7 @@ async def _change(statement: ChangeScheduleStatement, execution: Execution) -> R
     if statement.change is ScheduleChange.ALTER:
         due_ms = _milliseconds(now)
     elif is_paused != (statement.change is ScheduleChange.PAUSE):
-        # What was missed on purpose is not made up for.
+        # A resumed schedule skips the backups that were due during its pause.
         is_paused, due_ms = not is_paused, _milliseconds(read_cron(known.recurring).after(now))
     put_schedule(txn, msgspec.structs.replace(known, is_paused=is_paused, due_ms=due_ms))
     return Result(tag, row_count=None)

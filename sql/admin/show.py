@@ -1,4 +1,4 @@
-"""SHOW."""
+"""SHOW, for settings, the objects of the catalogue, and the state of the cluster."""
 
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -23,7 +23,7 @@ from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.pg_catalog.redaction import HIDDEN, Viewer
 from dsdb.sql.pg_catalog.system.key_text import bound_text
 from dsdb.sql.pg_catalog.system.statistics import statistics_of_table
-from dsdb.sql.pg_catalog.system.tables import job_rows, node_rows, replicas_text
+from dsdb.sql.pg_catalog.system.tables import answers_of, job_rows, node_rows, replicas_text
 from dsdb.sql.ports.cluster import NO_NOTE, ProblemInfo, RangeInfo
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.commands.administration import check_superuser
@@ -268,13 +268,12 @@ async def _statistics(statement: ShowStatement, execution: Execution) -> _Table:
 async def _statements(_: ShowStatement, execution: Execution) -> _Table:
     """Return the statements that run now, except for this one, the oldest first."""
     described = [("pid", BIGINT), ("user_name", TEXT), ("database_name", TEXT), ("started_at", TIMESTAMPTZ), ("statement", TEXT)]
-    found, missing = await execution.services.cluster.sessions()
-    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    found = await answers_of(execution.services.cluster.sessions(), execution)
     running = sorted(
         (info for info in found if info.state == "active" and info.pid != execution.session.pid), key=lambda info: info.since_us
     )
     viewer = Viewer(execution)
-    shown = [info.statement if viewer.is_own(info.user) else HIDDEN for info in running]
+    shown = [info.statement if viewer.may_watch(info.user) else HIDDEN for info in running]
     return described, [(info.pid, info.user, info.database, info.since_us, text) for info, text in zip(running, shown)]
 
 

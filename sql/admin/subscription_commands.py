@@ -205,7 +205,7 @@ class _Command:
             row, origin = changed(found), found.origin
             if self._statement.action == "RENAME":
                 await self._check_free(txn, row.name)
-            # The next run starts at once, and finds out whether a failure remains.
+            # The next run starts without waiting, and finds out whether a failure remains.
             put_row(txn, replace(row, node_id=0, why="", is_failed=False))
             has_new_slot = origin.has_new_slot or "slot_name" in self._options
             put_origin(txn, row.subscription_id, replace(origin, epoch=origin.epoch + 1, has_new_slot=has_new_slot))

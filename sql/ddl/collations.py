@@ -61,13 +61,13 @@ class UserCollation(MemberObject[CollationDescriptor]):
     @property
     def is_visible(self) -> bool:
         """Whether its name finds it without a schema."""
-        return len(self.place.names.collation_parts(self.held.collation)) == 1
+        return len(self.place.names.collation_parts(self.desc.collation)) == 1
 
     def definition(self) -> str:
         """Return CREATE COLLATION."""
-        held = self.held
-        options = f"provider = {'icu' if held.libc_locale is None else 'libc'}, locale = {quoted_text(held.libc_locale or held.locale)}"
-        return f"CREATE {self.written()} ({options}{'' if held.is_deterministic else ', deterministic = false'})"
+        desc = self.desc
+        options = f"provider = {'icu' if desc.libc_locale is None else 'libc'}, locale = {quoted_text(desc.libc_locale or desc.locale)}"
+        return f"CREATE {self.sql_name()} ({options}{'' if desc.is_deterministic else ', deterministic = false'})"
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it."""

@@ -71,10 +71,10 @@ class Database(DescribedObject[DatabaseDescriptor]):
         check_unused(self.name, self.place.database.name, "rename")
         self.change(editor, name=name)
 
-    def forget_roles(self, editor: CatalogEditor, role_ids: set[int]) -> None:
+    def remove_roles(self, editor: CatalogEditor, role_ids: set[int]) -> None:
         """Remove the default privileges of and for some roles."""
-        left = tuple([each for each in self.held.default_grants if not {each.creator_id, each.grant.role_id} & role_ids])
-        if left != self.held.default_grants:
+        left = tuple([each for each in self.desc.default_grants if not {each.creator_id, each.grant.role_id} & role_ids])
+        if left != self.desc.default_grants:
             self.change(editor, default_grants=left)
 
 

@@ -117,8 +117,8 @@ def _without_temporary(catalog: Catalog, database: DatabaseDescriptor) -> Catalo
     if catalog.temporary_schema_id is None:
         return catalog
     number = database.database_id
-    held = [*catalog.relations(number), *catalog.members(number), *catalog.schemas(number)]
-    removals = {key_of(each): (each, None) for each in held}
+    desc = [*catalog.relations(number), *catalog.members(number), *catalog.schemas(number)]
+    removals = {key_of(each): (each, None) for each in desc}
     return catalog.changed({key: change for key, change in removals.items() if has_temporary({key: change}, catalog)})
 
 
@@ -134,9 +134,9 @@ async def create_statements(
     made = [*writer.before_tables(), *writer.created(writer.tables)]
     for sequence in writer.sequences:
         if past is None:
-            execution.access.check(sequence.held, Right.SELECT)
-        last_value, is_called = await sequence_position(execution, sequence.held, past)
-        text = f"SELECT setval({quoted_text(relation_name(sequence.held, catalog))}, {last_value}, {str(is_called).lower()})"
+            execution.access.check(sequence.desc, Right.SELECT)
+        last_value, is_called = await sequence_position(execution, sequence.desc, past)
+        text = f"SELECT setval({quoted_text(relation_name(sequence.desc, catalog))}, {last_value}, {str(is_called).lower()})"
         made.append(_statement("position", sequence, text, [writer.creator(sequence)]))
     return [*made, *writer.after_tables()]
 
@@ -158,7 +158,7 @@ class _DumpWriter:
         self._order = CreationOrder(place, self._tables.values(), self._declared)
         self._hidden = {each.identity.sequence_id for table in stored for each in table.columns if each.hidden and each.identity}
         # The definitions of other operators create the shells that they name.
-        self._hidden |= {each.object_id for each in Operator.every(place) if each.held.function is None}
+        self._hidden |= {each.object_id for each in Operator.every(place) if each.desc.function is None}
         self._objects = [each for each in self._order.graph.objects if each.object_id not in self._hidden]
         self.tables = [each for each in self._objects if each.object_id in self._tables]
         self.sequences = [each for each in self._objects if isinstance(each, SequenceObject)]
@@ -201,10 +201,10 @@ class _DumpWriter:
         """Yield the rest of the domains whose needs are all made.  No later, because ALTER DOMAIN refuses a domain in stored arrays."""
         by_id = self._order.graph.by_id
         for domain in list(self._unfinished):
-            needs = [self.creator(by_id[number]) for number in needed_ids(domain.held) if number in by_id]
+            needs = [self.creator(by_id[number]) for number in needed_ids(domain.desc) if number in by_id]
             if all(each.object_id in self._created for each in needs):
                 self._unfinished.remove(domain)
-                texts = later_domain_texts(domain.held, self._order.first_domains[domain.object_id], without_path(self._place.names))
+                texts = later_domain_texts(domain.desc, self._order.first_domains[domain.object_id], without_path(self._place.names))
                 yield from (_statement(domain.DUMPED_AS, domain, text, needs) for text in texts)
 
     def _needs(self, each: CatalogObject) -> list[CatalogObject]:
@@ -213,20 +213,20 @@ class _DumpWriter:
         if isinstance(each, SequenceObject):
             needs.append(by_id[each.schema_id or self._place.database.database_id])
         if isinstance(each, Table):
-            later = [number for stored in texts_of(each.held) for number in sorted(ids_in(stored.text))]
-            later += [trigger.routine_id for trigger in each.held.triggers]
+            later = [number for stored in texts_of(each.desc) for number in sorted(ids_in(stored.text))]
+            later += [trigger.routine_id for trigger in each.desc.triggers]
             needs += [by_id[number] for number in later if isinstance(by_id.get(number), Routine | Operator)]
-            needs += [by_id[sequence.sequence_id] for sequence, _ in separate_sequences(each.held, self._catalog)]
+            needs += [by_id[sequence.sequence_id] for sequence, _ in separate_sequences(each.desc, self._catalog)]
         return [needed for needed in needs if not isinstance(needed, PublicSchema)]
 
     def _view(self, view: Table) -> Iterator[CreateStatement]:
         # REFRESH fills it after the commit, when its tables can be read as blocks.
-        empty = msgspec.structs.replace(view.held, is_populated=not view.held.is_materialized)
+        empty = msgspec.structs.replace(view.desc, is_populated=not view.desc.is_materialized)
         yield _statement("view", view, create_view_text(empty, self._catalog))
-        indexes = [*index_texts(view.held, self._catalog), *target_texts(view.held, self._catalog)]
+        indexes = [*index_texts(view.desc, self._catalog), *target_texts(view.desc, self._catalog)]
         yield from (_statement("view", view, text, [view]) for text in indexes)
-        if view.held.is_materialized and view.held.is_populated:
-            self._validations.append(_statement("validation", view, f"REFRESH {view.written()}", [view]))
+        if view.desc.is_materialized and view.desc.is_populated:
+            self._validations.append(_statement("validation", view, f"REFRESH {view.sql_name()}", [view]))
 
     def after_tables(self) -> Iterator[CreateStatement]:
         """Yield all statements that follow the rows."""
@@ -250,7 +250,7 @@ class _DumpWriter:
         # A partition may change how the triggers of its parent fire.
         holders = [each for each in self._objects if isinstance(each, Table)]
         for each in sorted(holders, key=lambda each: len(catalog.ancestors(each.object_id))):
-            yield from (_statement("trigger", each, text, [each]) for text in trigger_texts(each.held, catalog))
+            yield from (_statement("trigger", each, text, [each]) for text in trigger_texts(each.desc, catalog))
         yield from self._comments()
         for each, table, _ in forms:
             yield from (_statement("policy", each, text, [each], roles) for text, roles in policy_texts(table, catalog))
@@ -273,8 +273,8 @@ class _DumpWriter:
         """Yield the comments.  That on the database is left out, because a dump loads under any name."""
         tables = [each for each in self._objects if isinstance(each, Table)]
         for table in sorted(tables, key=lambda each: each.object_id not in self._tables):
-            held = self._tables.get(table.object_id, table.held)
-            yield from (_statement("comment", table, text, [table]) for text in comment_texts(held, self._catalog))
+            desc = self._tables.get(table.object_id, table.desc)
+            yield from (_statement("comment", table, text, [table]) for text in comment_texts(desc, self._catalog))
         for each in self._objects:
             for text in each.comment_statements() if each.DUMPED_AS not in ("", "policy", "trigger") else ():
                 yield _statement("comment", each if each.object_id else self.creator(each), text, [self.creator(each)])

@@ -28,7 +28,7 @@ from dsdb.sql.catalog.options.operator_classes import class_names
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
-from dsdb.sql.ddl.core.objects import Address, CatalogObject, GraphOf, MemberObject, Need, Place, place_of
+from dsdb.sql.ddl.core.objects import Address, CatalogObject, Dependency, GraphOf, MemberObject, Place, place_of
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.objects import Default, TablePart, ViewQuery
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InsufficientPrivilegeError
@@ -49,7 +49,7 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
     """Return the names of the extensions whose types, functions, operator classes or language an object has."""
     if not isinstance(user, TablePart | MemberObject):
         return set()
-    held, found = user.held, set[str | None]()
+    desc, found = user.desc, set[str | None]()
 
     def note_type(type_: SqlType) -> SqlType:
         found.update(each.definition.extension for each in types_within(type_))
@@ -63,19 +63,19 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
         for stored in user.stored_texts():
             note_text(stored.text)
     else:
-        held.with_texts(note_text)
+        desc.with_texts(note_text)
     if not isinstance(user, Default | ViewQuery):
-        with_each_type(held, note_type)
-    if isinstance(held, IndexDescriptor):
-        found.update(map(EXTENSION_OF_CLASS.get, held.operator_classes))
-    if isinstance(held, IndexDescriptor) and isinstance(user, TablePart) and held.method == "gin":
-        found.update(["btree_gin" for name in class_names(user.table, held) if name not in INVERTED_CLASSES])
-    if isinstance(held, IndexDescriptor) and isinstance(user, TablePart) and held.method == "gist":
-        found.update(map(EXTENSION_OF_CLASS.get, class_names(user.table, held)))
-    if isinstance(held, ConfigurationDescriptor):
-        found.update(name for _, dictionaries in held.mapping for name in dictionaries)
-    if isinstance(held, RoutineDescriptor):
-        found.add(held.language)
+        with_each_type(desc, note_type)
+    if isinstance(desc, IndexDescriptor):
+        found.update(map(EXTENSION_OF_CLASS.get, desc.operator_classes))
+    if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gin":
+        found.update(["btree_gin" for name in class_names(user.table, desc) if name not in INVERTED_CLASSES])
+    if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gist":
+        found.update(map(EXTENSION_OF_CLASS.get, class_names(user.table, desc)))
+    if isinstance(desc, ConfigurationDescriptor):
+        found.update(name for _, dictionaries in desc.mapping for name in dictionaries)
+    if isinstance(desc, RoutineDescriptor):
+        found.add(desc.language)
     return {name for name in EXTENSIONS if name in found}
 
 
@@ -87,10 +87,10 @@ class InstalledExtension(MemberObject[ExtensionDescriptor]):
     LISTED_IN = "pg_extension"
     DUMPED_AS = "extension"
 
-    def __init__(self, place: Place, held: ExtensionDescriptor) -> None:
-        super().__init__(place, held)
-        self.extension = EXTENSIONS[held.name]
-        self.schema_name = PG_CATALOG if held.is_in_catalog else place.schema_name(held.schema_id)
+    def __init__(self, place: Place, desc: ExtensionDescriptor) -> None:
+        super().__init__(place, desc)
+        self.extension = EXTENSIONS[desc.name]
+        self.schema_name = PG_CATALOG if desc.is_in_catalog else place.schema_name(desc.schema_id)
 
     @classmethod
     def installed(cls, place: Place, objects: Iterable[CatalogObject]) -> list[Self]:
@@ -121,9 +121,9 @@ class InstalledExtension(MemberObject[ExtensionDescriptor]):
         """Yield the statement for a comment other than its usual one."""
         return iter(()) if self.comment == self.extension.comment else super().comment_statements()
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its schema."""
-        return iter(()) if self.held.is_in_catalog else super().needs()
+        return iter(()) if self.desc.is_in_catalog else super().needs()
 
     def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield the objects that use it."""
@@ -139,7 +139,7 @@ class InstalledExtension(MemberObject[ExtensionDescriptor]):
         """Replace fields of its descriptor.  Raises FeatureNotSupportedError if it has none."""
         if self.object_id > 0:
             super().change(editor, **fields)
-        elif any(getattr(self.held, name) != value for name, value in fields.items()):
+        elif any(getattr(self.desc, name) != value for name, value in fields.items()):
             hint = None if self.extension.is_built_in else f"Run CREATE EXTENSION {quoted_name(self.name)} first."
             raise FeatureNotSupportedError(f'extension "{self.name}" cannot be changed', hint=hint)
 

@@ -69,7 +69,7 @@ def plan_drop(statement: DropObjects, binder: StatementBinder) -> DdlPlan:
                 notices.append(Notice(f"{_skipped(name, error)}, skipping"))
                 continue
             if name.kind == "FUNCTION" and isinstance(dropped, Routine):
-                check_is_no_aggregate(dropped.held, "Use DROP AGGREGATE to drop aggregate functions.")
+                check_is_no_aggregate(dropped.desc, "Use DROP AGGREGATE to drop aggregate functions.")
             dropped.check_may_drop(access)
             found[dropped.key] = dropped
         notices += remove_objects(list(found.values()), graph, editor, cascade=statement.cascade)
@@ -105,7 +105,7 @@ def plan_alter_object(statement: AlterObject, binder: StatementBinder) -> DdlPla
         elif isinstance(found, PublicSchema) and statement.owner == DATABASE_OWNER.name:
             found.give_to_database_owner(editor, access)
         else:
-            found.give(editor, new_owner_id(statement.owner, editor, session))
+            found.set_owner(editor, new_owner_id(statement.owner, editor, session))
         check_is_online(editor, execution)
         return ()
 
@@ -210,9 +210,9 @@ def plan_alter_relation(statement: AlterStatement, binder: StatementBinder) -> D
 
 
 def _give(altered: CatalogObject, owner_id: int, editor: CatalogEditor) -> None:
-    if not altered.is_owned_alone and altered.owner_id != owner_id:
+    if not altered.has_own_owner and altered.owner_id != owner_id:
         raise FeatureNotSupportedError(f'cannot change owner of sequence "{altered.name}"', hint="It has the owner of its table.")
-    altered.give(editor, owner_id)
+    altered.set_owner(editor, owner_id)
 
 
 def _with_renamed_column(view: TableDescriptor, action: Rename) -> TableDescriptor:

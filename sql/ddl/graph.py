@@ -65,15 +65,15 @@ KINDS: tuple[type[CatalogObject], ...] = (
 _NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)
 _PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
 NON_RELATION_KINDS = tuple([kind for kind in KINDS if kind not in (Table, SequenceObject, *_PART_KINDS)])
-_NEEDS = RelationIndex()
+_BY_DEPENDENCY = RelationIndex()
 """By the ids that relations and their parts need.  So a DROP does not look into the tables that it cannot reach."""
 
 
-def with_parts(place: Place, held: RelationDescriptor, kinds: Collection[type[CatalogObject]] = _PART_KINDS) -> list[CatalogObject]:
+def with_parts(place: Place, desc: RelationDescriptor, kinds: Collection[type[CatalogObject]] = _PART_KINDS) -> list[CatalogObject]:
     """Return the object of a relation, and after it those of its parts of some kinds."""
-    tables = [held] if isinstance(held, TableDescriptor) else []
+    tables = [desc] if isinstance(desc, TableDescriptor) else []
     parts = [kind(place, table, part) for table in tables for kind in _PART_KINDS if kind in kinds for part in kind.parts_of(table)]
-    return [relation_object(place, held), *parts]
+    return [relation_object(place, desc), *parts]
 
 
 class ObjectGraph:
@@ -129,21 +129,21 @@ class ObjectGraph:
         users: dict[int, list[tuple[CatalogObject, str]]] = {}
         for each in [each for kind in NON_RELATION_KINDS for each in kind.every(self.place)]:
             for need in each.needs():
-                users.setdefault(need.object_id, []).append((each, need.strength))
+                users.setdefault(need.object_id, []).append((each, need.deptype))
         return users
 
     @cached_property
     def _relations_needing(self) -> Callable[[int], list[RelationDescriptor]]:
-        def needs(held: RelationDescriptor) -> list[int]:
-            return [need.object_id for part in with_parts(self.place, held) for need in part.needs()]
+        def needs(desc: RelationDescriptor) -> list[int]:
+            return [need.object_id for part in with_parts(self.place, desc) for need in part.needs()]
 
-        return _NEEDS.finder(self.place.catalog, self.place.database.database_id, needs)
+        return _BY_DEPENDENCY.finder(self.place.catalog, self.place.database.database_id, needs)
 
     def _users_of(self, number: int) -> list[tuple[CatalogObject, str]]:
-        parts = [part for held in self._relations_needing(number) for part in with_parts(self.place, held)]
+        parts = [part for desc in self._relations_needing(number) for part in with_parts(self.place, desc)]
         return [
             *self._users.get(number, ()),
-            *[(part, need.strength) for part in parts for need in part.needs() if need.object_id == number],
+            *[(part, need.deptype) for part in parts for need in part.needs() if need.object_id == number],
         ]
 
     def _all(self) -> Iterator[CatalogObject]:
@@ -151,16 +151,16 @@ class ObjectGraph:
         yield from self.objects
 
     def dependents(self, needed: CatalogObject) -> list[tuple[CatalogObject, str]]:
-        """Return the objects that directly depend on one, oldest first, each with the strength."""
-        found = [(user.whole or user, strength) for user, strength in self._direct(needed)]
+        """Return the objects that directly depend on one, oldest first, each with the type of its dependency."""
+        found = [(user.part_of or user, deptype) for user, deptype in self._direct(needed)]
         found = [pair for pair in found if pair[0].key != needed.key]
         return sorted(found, key=lambda pair: pair[0].object_id or pair[0].stored_in[1])
 
     def _direct(self, needed: CatalogObject) -> Iterator[tuple[CatalogObject, str]]:
         if isinstance(needed, Column):
-            column = (needed.table.table_id, needed.held.column_id)
+            column = (needed.table.table_id, needed.desc.column_id)
             for user in {each.key: each for each, _ in self._users_of(column[0])}.values():
-                yield from ((user, need.strength) for need in user.needed_columns() if (need.object_id, need.column_id) == column)
+                yield from ((user, need.deptype) for need in user.needed_columns() if (need.object_id, need.column_id) == column)
         elif needed.object_id:
             yield from self._users_of(needed.object_id)
             yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._all()))

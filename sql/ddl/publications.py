@@ -29,8 +29,8 @@ from dsdb.sql.ddl.core.objects import (
     NORMAL,
     Address,
     CatalogObject,
+    Dependency,
     MemberObject,
-    Need,
     Place,
     place_of,
 )
@@ -62,8 +62,8 @@ class Publication(MemberObject[PublicationDescriptor]):
     LISTED_IN = "pg_publication"
     DUMPED_AS = "publication"
 
-    def __init__(self, place: Place, held: PublicationDescriptor) -> None:
-        super().__init__(place, held)
+    def __init__(self, place: Place, desc: PublicationDescriptor) -> None:
+        super().__init__(place, desc)
         self.schema_id = None
 
     @classmethod
@@ -76,36 +76,36 @@ class Publication(MemberObject[PublicationDescriptor]):
         """Find one."""
         return next((each for each in cls.every(place) if each.name == str(name)), None)
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield nothing: it outlives its tables."""
         return iter(())
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield nothing."""
         return iter(())
 
     def definition(self) -> str:
         """Return CREATE PUBLICATION."""
-        held, options = self.held, [f"publish = '{', '.join(self.held.commands)}'"]
-        options += ["publish_via_partition_root = true"] * held.is_via_root + ["origin = none"] * held.is_local_only
-        options += ["truncate_as_delete = true"] * held.deletes_truncated
-        parts = [*[PublicationTable(self, each) for each in held.tables], *[PublicationSchema(self, each) for each in held.schemas]]
-        objects = "ALL TABLES" if held.has_all_tables else ", ".join(sorted([each.written() for each in parts]))
-        return f"CREATE {self.written()}{objects and f' FOR {objects}'} WITH ({', '.join(options)})"
+        desc, options = self.desc, [f"publish = '{', '.join(self.desc.commands)}'"]
+        options += ["publish_via_partition_root = true"] * desc.is_via_root + ["origin = none"] * desc.is_local_only
+        options += ["truncate_as_delete = true"] * desc.deletes_truncated
+        parts = [*[PublicationTable(self, each) for each in desc.tables], *[PublicationSchema(self, each) for each in desc.schemas]]
+        objects = "ALL TABLES" if desc.has_all_tables else ", ".join(sorted([each.sql_name() for each in parts]))
+        return f"CREATE {self.sql_name()}{objects and f' FOR {objects}'} WITH ({', '.join(options)})"
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename it."""
         check_name_is_free(name, self.place)
         self.change(editor, name=name)
 
-    def give(self, editor: CatalogEditor, owner_id: int) -> None:
+    def set_owner(self, editor: CatalogEditor, owner_id: int) -> None:
         """Change its owner, who must be able to create it.  Raises InsufficientPrivilegeError."""
         access = Access(editor.catalog, self.place.session.current_user)
         if not access.role.is_superuser:
-            owner, is_wide = access.of_role(owner_id), self.held.has_all_tables or bool(self.held.schemas)
+            owner, is_wide = access.of_role(owner_id), self.desc.has_all_tables or bool(self.desc.schemas)
             if not owner.rights(self.place.database) & Right.CREATE or (is_wide and not owner.role.is_superuser):
                 raise InsufficientPrivilegeError(f'permission denied to change owner of publication "{self.name}"')
-        super().give(editor, owner_id)
+        super().set_owner(editor, owner_id)
 
 
 def check_name_is_free(name: str, place: Place) -> None:
@@ -132,9 +132,9 @@ class _Listed(CatalogObject):
         """Its row."""
         return Address(self.LISTED_IN, self.oid)
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its publication, and what it names."""
-        return iter((Need(self.publication.object_id, AUTOMATIC), Need(self.listed_id, AUTOMATIC)))
+        return iter((Dependency(self.publication.object_id, AUTOMATIC), Dependency(self.listed_id, AUTOMATIC)))
 
 
 class PublicationTable(_Listed):
@@ -144,37 +144,37 @@ class PublicationTable(_Listed):
     COLUMN_USE = "by a publication"
     noun = "publication relation"
 
-    def __init__(self, publication: Publication, held: ListedTable) -> None:
-        super().__init__(publication, held.table_id)
-        table = self.place.catalog.table_by_id(held.table_id)
+    def __init__(self, publication: Publication, desc: ListedTable) -> None:
+        super().__init__(publication, desc.table_id)
+        table = self.place.catalog.table_by_id(desc.table_id)
         assert table is not None, "a dropped table leaves its publications"
-        self.held, self.table = held, table
+        self.desc, self.table = desc, table
 
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List those of all publications."""
-        return [cls(publication, each) for publication in Publication.every(place) for each in publication.held.tables]
+        return [cls(publication, each) for publication in Publication.every(place) for each in publication.desc.tables]
 
     @property
     def description(self) -> str:
         """Its table and publication."""
         return f"publication of {Table(self.place, self.table).description} in publication {self.name}"
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return it as CREATE PUBLICATION has it."""
-        table, text = self.table, row_filter(self.held, self.table)
-        columns = ", ".join([quoted_name(each.name) for each in table.columns if each.column_id in self.held.columns])
+        table, text = self.table, row_filter(self.desc, self.table)
+        columns = ", ".join([quoted_name(each.name) for each in table.columns if each.column_id in self.desc.columns])
         condition = "" if text is None else f" WHERE ({display_for_dumps(self.place.catalog, table).expression(text, table)})"
         return f"TABLE {Table(self.place, table).named(is_qualified=True)}{columns and f' ({columns})'}{condition}"
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield the columns in its list and its filter."""
-        return (Need(self.listed_id, NORMAL, column_id) for column_id, _ in self.held.reference.columns)
+        return (Dependency(self.listed_id, NORMAL, column_id) for column_id, _ in self.desc.reference.columns)
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it from its publication."""
-        if (held := editor.current(self.publication.held)) is not None:
-            editor.put(msgspec.structs.replace(held, tables=tuple([each for each in held.tables if each.table_id != self.listed_id])))
+        if (desc := editor.current(self.publication.desc)) is not None:
+            editor.put(msgspec.structs.replace(desc, tables=tuple([each for each in desc.tables if each.table_id != self.listed_id])))
 
 
 class PublicationSchema(_Listed):
@@ -183,28 +183,28 @@ class PublicationSchema(_Listed):
     LISTED_IN = "pg_publication_namespace"
     noun = "publication namespace"
 
-    def __init__(self, publication: Publication, held: ListedSchema) -> None:
-        super().__init__(publication, held.schema_id or publication.held.database_id)
-        self.held = held
+    def __init__(self, publication: Publication, desc: ListedSchema) -> None:
+        super().__init__(publication, desc.schema_id or publication.desc.database_id)
+        self.desc = desc
 
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List those of all publications."""
-        return [cls(publication, each) for publication in Publication.every(place) for each in publication.held.schemas]
+        return [cls(publication, each) for publication in Publication.every(place) for each in publication.desc.schemas]
 
     @property
     def description(self) -> str:
         """Its schema and publication."""
-        return f"publication of schema {self.place.schema_name(self.held.schema_id)} in publication {self.name}"
+        return f"publication of schema {self.place.schema_name(self.desc.schema_id)} in publication {self.name}"
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return it as CREATE PUBLICATION has it."""
-        return f"TABLES IN SCHEMA {quoted_name(self.place.schema_name(self.held.schema_id))}"
+        return f"TABLES IN SCHEMA {quoted_name(self.place.schema_name(self.desc.schema_id))}"
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it from its publication."""
-        if (held := editor.current(self.publication.held)) is not None:
-            editor.put(msgspec.structs.replace(held, schemas=tuple([each for each in held.schemas if each != self.held])))
+        if (desc := editor.current(self.publication.desc)) is not None:
+            editor.put(msgspec.structs.replace(desc, schemas=tuple([each for each in desc.schemas if each != self.desc])))
 
 
 def plan_publication(statement: PublicationStatement, binder: StatementBinder) -> DdlPlan:
@@ -246,7 +246,7 @@ def _found(statement: PublicationStatement, binder: StatementBinder) -> Publicat
     if (found := Publication.find(name, place)) is None:
         raise Publication.missing(name, place)
     found.check_owner(binder.access)
-    return found.held
+    return found.desc
 
 
 def _check_roots(publication: PublicationDescriptor, catalog: Catalog) -> None:

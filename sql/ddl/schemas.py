@@ -58,7 +58,7 @@ class Schema(DescribedObject[SchemaDescriptor]):
 
     def definition(self) -> str:
         """Return CREATE SCHEMA."""
-        return f"CREATE {self.written()}"
+        return f"CREATE {self.sql_name()}"
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename it."""
@@ -113,7 +113,7 @@ class PublicSchema(CatalogObject):
         return Address(self.LISTED_IN, PUBLIC_OID)
 
     @property
-    def is_owned_alone(self) -> bool:
+    def has_own_owner(self) -> bool:
         """At first it belongs to the owner of the database."""
         return self.place.database.public_owner_id is not None
 
@@ -138,7 +138,7 @@ class PublicSchema(CatalogObject):
 
     def give_to_database_owner(self, editor: CatalogEditor, access: Access) -> None:
         """Let it belong to whoever owns the database.  Raises InsufficientPrivilegeError."""
-        if self.is_owned_alone:
+        if self.has_own_owner:
             database = self.place.database
             access.check_owner(database)
             self._store(editor, public_owner_id=None, public_grants=with_new_owner(self.grants, self.owner_id, database.owner_id))

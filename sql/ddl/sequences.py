@@ -27,7 +27,7 @@ from dsdb.sql.catalog.search_path import Names, refuse_system
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
-from dsdb.sql.ddl.core.objects import AUTOMATIC, INTERNAL, Need, Place, RelationObject, visible_column
+from dsdb.sql.ddl.core.objects import AUTOMATIC, INTERNAL, Dependency, Place, RelationObject, visible_column
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError, UndefinedTableError
 from dsdb.sql.parse.object_names import ObjectName
@@ -68,30 +68,30 @@ class SequenceObject(RelationObject[SequenceDescriptor]):
 
     def definition(self) -> str:
         """Return CREATE SEQUENCE."""
-        return create_sequence_text(self.held, self.place.catalog)
+        return create_sequence_text(self.desc, self.place.catalog)
 
     @property
     def _table(self) -> TableDescriptor | None:
-        return self.place.catalog.table_by_id(self.held.owner_table_id or 0)
+        return self.place.catalog.table_by_id(self.desc.owner_table_id or 0)
 
     @property
-    def is_owned_alone(self) -> bool:
+    def has_own_owner(self) -> bool:
         """That of a column has the owner of its table."""
-        return self.held.owner_table_id is None
+        return self.desc.owner_table_id is None
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its schema, and the table that owns it."""
         yield from super().needs()
-        if self.held.owner_table_id is not None:
-            yield Need(self.held.owner_table_id, AUTOMATIC)
+        if self.desc.owner_table_id is not None:
+            yield Dependency(self.desc.owner_table_id, AUTOMATIC)
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield the column that owns it."""
         table = self._table
-        if table is not None and (column := owning_column(table, self.held)) is not None:
+        if table is not None and (column := owning_column(table, self.desc)) is not None:
             identity = column.identity
             is_part = identity is not None and identity.sequence_id == self.object_id and not identity.is_default
-            yield Need(table.table_id, INTERNAL if is_part else AUTOMATIC, column.column_id)
+            yield Dependency(table.table_id, INTERNAL if is_part else AUTOMATIC, column.column_id)
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it.  That of a column stays in the schema of its table."""

@@ -47,19 +47,19 @@ class Configuration(MemberObject[ConfigurationDescriptor]):
     @property
     def is_visible(self) -> bool:
         """Whether its name finds it without a schema."""
-        return self.place.names.configuration((self.name,)) == self.held
+        return self.place.names.configuration((self.name,)) == self.desc
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return its kind and name, always with the schema: a built-in one may have the same name."""
         return f"{CONFIGURATION} {self.named(is_qualified=True)}"
 
     def definition(self) -> str:
         """Return CREATE, and the statements that add its mapping."""
         types: dict[tuple[str, ...], list[str]] = {}
-        for kind, dictionaries in self.held.mapping:
+        for kind, dictionaries in self.desc.mapping:
             types.setdefault(dictionaries, []).append(kind)
-        added = [f"ALTER {self.written()} ADD MAPPING FOR {', '.join(kinds)} WITH {', '.join(names)}" for names, kinds in types.items()]
-        return ";\n".join([f'CREATE {self.written()} (PARSER = pg_catalog."default")', *added])
+        added = [f"ALTER {self.sql_name()} ADD MAPPING FOR {', '.join(kinds)} WITH {', '.join(names)}" for names, kinds in types.items()]
+        return ";\n".join([f'CREATE {self.sql_name()} (PARSER = pg_catalog."default")', *added])
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it."""
@@ -90,7 +90,7 @@ def plan_create_configuration(statement: CreateConfigurationStatement, binder: S
         elif (built_in := built_in_configuration(statement.copied)) is not None:
             mapping = mapping_of(built_in)
         else:
-            mapping = _found(statement.copied, graph_of(place)).held.mapping
+            mapping = _found(statement.copied, graph_of(place)).desc.mapping
         editor.put(
             ConfigurationDescriptor(
                 configuration_id=await editor.new_id(),
@@ -113,9 +113,9 @@ def plan_mapping(statement: MappingStatement, binder: StatementBinder, graph_of:
         graph = graph_of(place_of(editor.catalog, binder.session))
         found = _found(statement.name, graph)
         found.check_owner(Access(editor.catalog, binder.session.current_user))
-        mapping, notices = _changed(statement, found.held.mapping)
+        mapping, notices = _changed(statement, found.desc.mapping)
         user = next((each for each, _ in graph.dependents(found) if isinstance(each, TablePart)), None)
-        if user is not None and mapping != found.held.mapping:
+        if user is not None and mapping != found.desc.mapping:
             hint = "Drop that first, and create it again afterwards."
             raise FeatureNotSupportedError(f"cannot change {found.description} because {user.description} uses it", hint=hint)
         found.change(editor, mapping=mapping)

@@ -3,5 +3,5 @@
 functions    lo_open, loread and the others, with the descriptors of a transaction
 statements   ALTER, COMMENT and GRANT, and the part of REASSIGN OWNED, DROP OWNED and DROP ROLE
 pages        the bytes of an object
-store        the objects, their rights, and the making of the tables
+store        the objects, their rights, and the creation of the tables
 """

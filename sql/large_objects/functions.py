@@ -13,7 +13,7 @@ from typing import Any
 from dsdb.sql.errors import InvalidParameterError, NumericOutOfRangeError, ObjectNotInStateError, ProgramLimitError, UndefinedObjectError
 from dsdb.sql.functions.sessions.large_objects import COMMENT
 from dsdb.sql.large_objects import pages
-from dsdb.sql.large_objects.store import Store, open_store
+from dsdb.sql.large_objects.store import LargeObjectStore, open_store
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.open_transaction import OpenObject
 from dsdb.storage.datum import Datum
@@ -36,7 +36,7 @@ async def call_function(execution: Execution, name: str, values: Sequence[Datum]
 # ---- Descriptors ----
 
 
-async def _descriptors(store: Store) -> Mapping[int, OpenObject]:
+async def _descriptors(store: LargeObjectStore) -> Mapping[int, OpenObject]:
     execution, nesting = store.frame.execution, store.frame.nesting
 
     async def of_transaction() -> Mapping[int, OpenObject]:
@@ -47,13 +47,13 @@ async def _descriptors(store: Store) -> Mapping[int, OpenObject]:
     return nesting.open_objects
 
 
-def _keep(store: Store, descriptors: Mapping[int, OpenObject]) -> None:
+def _keep(store: LargeObjectStore, descriptors: Mapping[int, OpenObject]) -> None:
     execution, store.frame.nesting.open_objects = store.frame.execution, descriptors
     if execution.session.transaction is not None and not execution.is_replay:
         execution.session.transaction.open_objects = descriptors
 
 
-async def _opened(store: Store, number: int, *, writes: bool = False) -> OpenObject:
+async def _opened(store: LargeObjectStore, number: int, *, writes: bool = False) -> OpenObject:
     if (found := (await _descriptors(store)).get(number)) is None:
         raise UndefinedObjectError(f"invalid large-object descriptor: {number}", hint="A descriptor ends with its transaction.")
     if writes and not found.can_write:
@@ -61,12 +61,12 @@ async def _opened(store: Store, number: int, *, writes: bool = False) -> OpenObj
     return found
 
 
-async def _move(store: Store, number: int, position: int) -> None:
+async def _move(store: LargeObjectStore, number: int, position: int) -> None:
     descriptors = await _descriptors(store)
     _keep(store, {**descriptors, number: descriptors[number]._replace(position=position)})
 
 
-async def _open(store: Store, oid: int, mode: int) -> int:
+async def _open(store: LargeObjectStore, oid: int, mode: int) -> int:
     if not mode & (_READ | _WRITE):
         raise InvalidParameterError(f"invalid flags for opening a large object: {mode}")
     await store.check(oid, writes=bool(mode & _WRITE))
@@ -77,32 +77,32 @@ async def _open(store: Store, oid: int, mode: int) -> int:
     return number
 
 
-async def _close(store: Store, number: int) -> int:
+async def _close(store: LargeObjectStore, number: int) -> int:
     await _opened(store, number)
     _keep(store, {each: held for each, held in (await _descriptors(store)).items() if each != number})
     return 0
 
 
-async def _read(store: Store, number: int, count: int) -> bytes:
+async def _read(store: LargeObjectStore, number: int, count: int) -> bytes:
     opened = await _opened(store, number)
     data = await pages.read(store, opened.oid, opened.position, count)
     await _move(store, number, opened.position + len(data))
     return data
 
 
-async def _write(store: Store, number: int, data: bytes) -> int:
+async def _write(store: LargeObjectStore, number: int, data: bytes) -> int:
     opened = await _opened(store, number, writes=True)
     await pages.write(store, opened.oid, opened.position, data)
     await _move(store, number, opened.position + len(data))
     return len(data)
 
 
-async def _truncate(store: Store, number: int, size: int) -> int:
+async def _truncate(store: LargeObjectStore, number: int, size: int) -> int:
     await pages.truncate(store, (await _opened(store, number, writes=True)).oid, size)
     return 0
 
 
-async def _seek(store: Store, number: int, offset: int = 0, whence: int = 1, *, most: int = pages.SIZE_BYTES_MAX) -> int:
+async def _seek(store: LargeObjectStore, number: int, offset: int = 0, whence: int = 1, *, most: int = pages.SIZE_BYTES_MAX) -> int:
     """Move to a position, and return it.  whence: 0 counts from the beginning, 1 from the present position, 2 from the end."""
     opened = await _opened(store, number)
     if whence not in (0, 1, 2):
@@ -123,28 +123,28 @@ def _checked(position: int) -> int:
 # ---- Whole objects ----
 
 
-async def _create(store: Store, wanted: int, data: bytes = b"") -> int:
+async def _create(store: LargeObjectStore, wanted: int, data: bytes = b"") -> int:
     oid = await store.create(wanted)
     if data:
         await pages.write(store, oid, 0, data)
     return oid
 
 
-async def _unlink(store: Store, oid: int) -> int:
+async def _unlink(store: LargeObjectStore, oid: int) -> int:
     await store.find_owned(oid)
     await store.remove(oid)
     _keep(store, {number: held for number, held in (await _descriptors(store)).items() if held.oid != oid})
     return 1
 
 
-async def _get(store: Store, oid: int, start: int = 0, count: int = pages.SIZE_BYTES_MAX) -> bytes:
+async def _get(store: LargeObjectStore, oid: int, start: int = 0, count: int = pages.SIZE_BYTES_MAX) -> bytes:
     if count < 0:
         raise InvalidParameterError("requested length cannot be negative")
     await store.check(oid, writes=False)
     return await pages.read(store, oid, _checked(start), count)
 
 
-async def _put(store: Store, oid: int, start: int, data: bytes) -> str:
+async def _put(store: LargeObjectStore, oid: int, start: int, data: bytes) -> str:
     await store.check(oid, writes=True)
     await pages.write(store, oid, _checked(start), data)
     return ""
@@ -168,5 +168,5 @@ _FUNCTIONS: Mapping[str, Callable[..., Awaitable[Any]]] = {
     "loread": _read,
     **dict.fromkeys(("lo_lseek", "lo_tell"), partial(_seek, most=_INT_MAX)),
     **dict.fromkeys(("lo_lseek64", "lo_tell64"), _seek),
-    COMMENT: Store.comment,
+    COMMENT: LargeObjectStore.comment,
 }

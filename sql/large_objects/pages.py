@@ -11,7 +11,7 @@ Invariants:
 from dsdb.sql.catalog.large_objects import PAGE_BYTES, PAGES, SCHEMA
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.result_length import check_length
-from dsdb.sql.large_objects.store import Store
+from dsdb.sql.large_objects.store import LargeObjectStore
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.types.sql_type import BYTEA, INT, OID, array_of
 
@@ -26,21 +26,21 @@ _STORE = f"""
     ON CONFLICT (oid, number) DO UPDATE SET data = excluded.data"""
 
 
-async def size_of(store: Store, oid: int) -> int:
+async def size_of(store: LargeObjectStore, oid: int) -> int:
     """Return the number of an object's bytes."""
     return sum(number * PAGE_BYTES + length for number, length in await store.run(_LAST, Parameter(OID, oid)))
 
 
-async def _pages(store: Store, oid: int, first: int, end: int) -> dict[int, bytes]:
+async def _pages(store: LargeObjectStore, oid: int, first: int, end: int) -> dict[int, bytes]:
     rows = await store.run(_BETWEEN, Parameter(OID, oid), Parameter(INT, first), Parameter(INT, end))
     return {row[0]: row[1] for row in rows}
 
 
-async def _store(store: Store, oid: int, first: int, pages: list[bytes]) -> None:
+async def _store(store: LargeObjectStore, oid: int, first: int, pages: list[bytes]) -> None:
     await store.run(_STORE, Parameter(OID, oid), Parameter(INT, first), Parameter(array_of(BYTEA), tuple(pages)))
 
 
-async def read(store: Store, oid: int, start: int, count: int) -> bytes:
+async def read(store: LargeObjectStore, oid: int, start: int, count: int) -> bytes:
     """Return up to so many bytes from a position on.  Raises ProgramLimitError."""
     end = min(start + count, await size_of(store, oid))
     if end <= start:
@@ -54,7 +54,7 @@ async def read(store: Store, oid: int, start: int, count: int) -> bytes:
     return b"".join(parts)[start - first * PAGE_BYTES : end - first * PAGE_BYTES]
 
 
-async def write(store: Store, oid: int, start: int, data: bytes) -> None:
+async def write(store: LargeObjectStore, oid: int, start: int, data: bytes) -> None:
     """Replace the bytes from a position on.  Raises InvalidParameterError, UndefinedObjectError."""
     end = start + len(data)
     if end > SIZE_BYTES_MAX:
@@ -72,7 +72,7 @@ async def write(store: Store, oid: int, start: int, data: bytes) -> None:
         await _store(store, oid, first + begin // PAGE_BYTES, [whole[at : at + PAGE_BYTES] for at in places])
 
 
-async def truncate(store: Store, oid: int, size: int) -> None:
+async def truncate(store: LargeObjectStore, oid: int, size: int) -> None:
     """Cut an object to a size, or fill it with zeros up to that.  Raises InvalidParameterError, UndefinedObjectError."""
     if not 0 <= size <= SIZE_BYTES_MAX:
         raise InvalidParameterError(f"invalid large object truncation target: {size}")

@@ -11,7 +11,7 @@ from dsdb.sql.ddl.core.checks import new_owner_id, role_id_of
 from dsdb.sql.ddl.core.plan import draft_editor
 from dsdb.sql.ddl.roles.grants import GrantChange
 from dsdb.sql.errors import DependentObjectsError, UndefinedObjectError
-from dsdb.sql.large_objects.store import LargeObject, Store, every_object, open_store
+from dsdb.sql.large_objects.store import LargeObject, LargeObjectStore, every_object, open_store
 from dsdb.sql.parse.rights.grants import GrantOnLargeObjects, OwnedStatement
 from dsdb.sql.parse.rights.roles import DropRoleStatement
 from dsdb.sql.parse.schema.large_objects import AlterLargeObject, CommentOnLargeObject, LargeObjectStatement
@@ -95,7 +95,7 @@ class OwnedPlan:
         return result
 
 
-async def _disown(store: Store, held: LargeObject, role_ids: list[int], owner_id: int | None) -> None:
+async def _disown(store: LargeObjectStore, held: LargeObject, role_ids: list[int], owner_id: int | None) -> None:
     if owner_id is not None:
         await store.replace(_given_to(held, owner_id) if held.owner_id in role_ids else held)
     elif held.owner_id in role_ids:

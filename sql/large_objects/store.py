@@ -2,7 +2,7 @@
 
 Invariants:
 - The statements run as root, in the transaction of the calling statement.  So each method checks the rights itself, or says who must.
-- Who changes an object first locks its row.  So no page outlives its object, and writers of one page do not lose each other's bytes.
+- A writer first locks the row of its object.  So no page outlives its object, and writers of one page do not lose each other's bytes.
 - The transaction that creates the first object also creates the tables.  Others that need them wait for it.
 """
 
@@ -101,16 +101,16 @@ async def every_object(table: TableDescriptor, txn: Transaction) -> AsyncGenerat
 
 
 @contextmanager
-def open_store(execution: Execution) -> Iterator["Store"]:
+def open_store(execution: Execution) -> Iterator["LargeObjectStore"]:
     """Act on the large objects of the session's database, for its present user."""
     root = execution.root
     nesting = root.attempt.nesting = root.attempt.nesting or Nesting()
-    store = Store(Frame(execution, nesting, ROUTINE))
+    store = LargeObjectStore(Frame(execution, nesting, ROUTINE))
     with own_settings(execution, ROUTINE.routine, nesting):
         yield store
 
 
-class Store:
+class LargeObjectStore:
     """The large objects of the session's database.  All methods raise SqlErrors, and the errors of nested statements."""
 
     def __init__(self, frame: Frame) -> None:
@@ -169,7 +169,7 @@ class Store:
         return [_decoded(rows.decode(value)) for value in await self._execution.services.begin().get([rows.key_of([oid])]) if value]
 
     async def replace(self, held: LargeObject) -> None:
-        """Store the owner and the grants of an object that the caller has locked, and may change."""
+        """LargeObjectStore the owner and the grants of an object that the caller has locked, and may change."""
         text = f"UPDATE {SCHEMA}.{OBJECTS} SET owner = $2, grantees = $3, letters = $4, grantors = $5 WHERE oid = $1"
         await self.run(text, Parameter(OID, held.oid), Parameter(OID, role_oid(held.owner_id)), *_list_of(held))
 

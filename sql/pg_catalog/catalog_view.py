@@ -107,19 +107,19 @@ class Index:
 class CatalogView:
     """The objects that a statement sees.
 
-    catalog: stands for the statement's.  only: the relations that it lists; None for all.  Others are still found by oid or name.
+    catalog: replaces the statement's.  only: the relations that it lists; None for all.  Others are still found by oid or name.
     """
 
     def __init__(self, execution: Execution, catalog: Catalog | None = None, only: Sequence[Relation] | None = None) -> None:
         self._execution, self._only = execution, only
         self.catalog = execution.catalog if catalog is None else catalog
         self.database_id = current_database(execution.catalog, execution.session).database_id
-        self.has_others = not only
+        self.lists_non_relations = not only
         """Whether it lists the objects that belong to no relation."""
-        self.is_personal = False
-        """Whether it has been asked for the session's user or names."""
-        self.moments = 0
-        """How often it has been asked for the execution, which has everything else."""
+        self.uses_session = False
+        """Whether a caller has used the session's user or search path."""
+        self.volatile_uses = 0
+        """Counts the uses of `execution`."""
         self.range_sizes: Sequence[tuple[Span, int]] = ()
         """Size of each range in bytes, if the statement needs them."""
         self.blockers: Mapping[int, tuple[int, ...]] = {}
@@ -127,13 +127,13 @@ class CatalogView:
 
     @property
     def execution(self) -> Execution:
-        """The statement.  Rows that are made with it are not kept."""
-        self.moments += 1
+        """The statement, which has volatile state.  Rows that are made with it are not cached."""
+        self.volatile_uses += 1
         return self._execution
 
     @property
     def _session(self) -> Session:
-        self.is_personal = True
+        self.uses_session = True
         return self._execution.session
 
     @property
@@ -163,7 +163,7 @@ class CatalogView:
 
     def objects(self, kinds: Collection[type[CatalogObject]] = KINDS) -> Iterator[CatalogObject]:
         """Yield the listed objects of some kinds."""
-        for kind in NON_RELATION_KINDS if self.has_others else ():
+        for kind in NON_RELATION_KINDS if self.lists_non_relations else ():
             yield from kind.every(self.place) if kind in kinds else ()
         for relation in self.relations():
             if isinstance(relation, SequenceDescriptor) or not is_virtual(relation):
@@ -221,7 +221,7 @@ class CatalogView:
         return parts
 
     def display(self, *, is_pretty: bool = False) -> Display:
-        """Return how the session is shown stored expressions and queries."""
+        """Return the printer of stored expressions and queries for the session."""
         session = self._session
         return Display(self.names, Style.PRETTY if is_pretty else Style.POSTGRES, session.settings["timezone"], session)
 
@@ -241,10 +241,10 @@ class CatalogView:
         role = self.role(role_oid(role_id))
         return "" if role_id == PUBLIC_ID else str(role_oid(role_id)) if role is None else quoted_name(role.name)
 
-    def owner(self, held: Owned) -> str:
+    def owner(self, desc: Owned) -> str:
         """Return the name of an object's owner."""
-        role = self.catalog.role_by_id(held.owner_id)
-        return f"unknown (OID={role_oid(held.owner_id)})" if role is None else role.name
+        role = self.catalog.role_by_id(desc.owner_id)
+        return f"unknown (OID={role_oid(desc.owner_id)})" if role is None else role.name
 
     # Schemas.
 
@@ -409,22 +409,22 @@ def attribute_numbers(table: TableDescriptor) -> dict[int, int]:
     return {column.column_id: number for number, column in enumerate((column for column in table.columns if not column.hidden), start=1)}
 
 
-def full_name(shown: CatalogView, relation: Relation) -> str:
+def full_name(view: CatalogView, relation: Relation) -> str:
     """Return the name of a relation with its schema, as SQL."""
-    return f"{quoted_name(shown.schema_name(relation))}.{quoted_name(relation.name)}"
+    return f"{quoted_name(view.schema_name(relation))}.{quoted_name(relation.name)}"
 
 
-def short_name(shown: CatalogView, relation: Relation) -> str:
+def short_name(view: CatalogView, relation: Relation) -> str:
     """Return the name of a relation as SQL, with its schema only if search_path lacks that."""
-    return quoted_name(relation.name) if shown.is_visible(relation) else full_name(shown, relation)
+    return quoted_name(relation.name) if view.is_visible(relation) else full_name(view, relation)
 
 
-def composites(shown: CatalogView) -> list[CompositeDescriptor]:
+def composites(view: CatalogView) -> list[CompositeDescriptor]:
     """List the composite types."""
-    return shown.members(CompositeDescriptor) if shown.has_others else []
+    return view.members(CompositeDescriptor) if view.lists_non_relations else []
 
 
-def find_composite(shown: CatalogView, oid: int) -> CompositeDescriptor | None:
+def find_composite(view: CatalogView, oid: int) -> CompositeDescriptor | None:
     """Find a composite type by its oid in pg_class."""
-    found = shown.catalog.member(descriptor_id(oid))
-    return found if isinstance(found, CompositeDescriptor) and found.database_id == shown.database_id else None
+    found = view.catalog.member(descriptor_id(oid))
+    return found if isinstance(found, CompositeDescriptor) and found.database_id == view.database_id else None

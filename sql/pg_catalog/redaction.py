@@ -1,4 +1,4 @@
-"""Hides what a user may not see in the tables about the cluster: statements of others, and rows of tables that the user may not read.
+"""Redacts the tables about the cluster: it hides other users' statements, and values from tables that the user may not read.
 
 Superusers see everything.  As in PostgreSQL, others see that a session exists, but not what it does.
 """
@@ -33,7 +33,7 @@ class Viewer:
         """Whether nothing is hidden."""
         return self.access.role.is_superuser
 
-    def is_own(self, user: str) -> bool:
+    def may_watch(self, user: str) -> bool:
         """Tell whether the user has the rights of another one, and so may see what that one does."""
         return may_watch(user, self.catalog, self.access)
 

@@ -60,35 +60,35 @@ BUILT_IN = {entry.oid: entry for entry in FUNCTION_ENTRIES}
 _OF_SIGNATURES = {(entry.name, entry.arguments): entry.oid for entry in reversed(FUNCTION_ENTRIES)}
 
 
-def relation_id(shown: CatalogView, text: str) -> int:
+def relation_id(view: CatalogView, text: str) -> int:
     """Return the oid of a named table, view, sequence or index.  Raises UndefinedTableError."""
-    parts = shown.parts_of(text)
+    parts = view.parts_of(text)
     if len(parts) > 1 and parts[-2] in VIRTUAL_SCHEMAS:
         return virtual_table(parts[-2], parts[-1]).table_id
-    found = shown.names.relation(parts)
+    found = view.names.relation(parts)
     if found is not None:
         return relation_oid(found)
-    if (type_ := shown.names.type(parts)) is not None and type_.row_type_id and type_.domain is None:
+    if (type_ := view.names.type(parts)) is not None and type_.row_type_id and type_.domain is None:
         return object_oid(type_.row_type_id)
-    if (indexed := shown.names.index(parts)) is not None:
-        return next(index.oid for index in shown.indexes_of(indexed[0]) if index.index is indexed[1])
+    if (indexed := view.names.index(parts)) is not None:
+        return next(index.oid for index in view.indexes_of(indexed[0]) if index.index is indexed[1])
     if len(parts) == 1 and (known := CATALOG_TABLES.get(parts[0])) is not None:
         return known.table_id
-    return relation_oid(shown.names.table(parts))
+    return relation_oid(view.names.table(parts))
 
 
-def read_type(shown: CatalogView, text: str) -> int:
+def read_type(view: CatalogView, text: str) -> int:
     """Return the oid of a type that is written as in SQL.  Raises SqlSyntaxError, UndefinedObjectError, InsufficientPrivilegeError."""
     *schemas, name = parts = name_parts(text.removesuffix("[]"))
-    shown.names.check_usage(parts, shown.access)
+    view.names.check_usage(parts, view.access)
     entry = _ENTRIES.get(name) if schemas in ([], [PG_CATALOG]) else None
     if entry is not None and (oid := entry.array if text.endswith("[]") else entry.oid):
         return oid
-    own = next(filter(None, [OWN_TYPE_OIDS.get((schema, name)) for schema in schemas[-1:] or (PG_CATALOG, *shown.names.path)]), None)
-    if own is not None and not text.endswith("[]") and (schemas or shown.names.type((name,)) is None):
+    own = next(filter(None, [OWN_TYPE_OIDS.get((schema, name)) for schema in schemas[-1:] or (PG_CATALOG, *view.names.path)]), None)
+    if own is not None and not text.endswith("[]") and (schemas or view.names.type((name,)) is None):
         return own
     try:
-        return type_oid(type_from(parse_type(text), shown.names.type))
+        return type_oid(type_from(parse_type(text), view.names.type))
     except (UndefinedObjectError, FeatureNotSupportedError):
         raise UndefinedObjectError(f'type "{text}" does not exist') from None
     except SqlError as error:
@@ -96,27 +96,27 @@ def read_type(shown: CatalogView, text: str) -> int:
         raise
 
 
-def read_arguments(shown: CatalogView, text: str, *, takes_none: bool = False) -> tuple[tuple[str, ...], tuple[int, ...]]:
+def read_arguments(view: CatalogView, text: str, *, takes_none: bool = False) -> tuple[tuple[str, ...], tuple[int, ...]]:
     """Return the name and the oids of the types in a text such as `f(integer, text)`.  takes_none: NONE stands for 0.  Raises SqlErrors."""
     found = _SIGNATURE.fullmatch(text)
     if found is None:
         raise InvalidTextError(f"expected a {'right' if '(' in text else 'left'} parenthesis")
     types = [each.strip() for each in _TYPE.findall(found["types"].strip())]
     return checked_name_parts(found["name"]), tuple(
-        [0 if takes_none and each.lower() == "none" else read_type(shown, each) for each in types]
+        [0 if takes_none and each.lower() == "none" else read_type(view, each) for each in types]
     )
 
 
-def routine_of(shown: CatalogView, oid: int) -> RoutineDescriptor | None:
+def routine_of(view: CatalogView, oid: int) -> RoutineDescriptor | None:
     """Find a routine of the session's database by oid."""
-    found = shown.catalog.routine_by_id(descriptor_id(oid))
-    return found if found is not None and found.database_id == shown.database.database_id else None
+    found = view.catalog.routine_by_id(descriptor_id(oid))
+    return found if found is not None and found.database_id == view.database.database_id else None
 
 
-def read_function(shown: CatalogView, text: str) -> int:
+def read_function(view: CatalogView, text: str) -> int:
     """Return the oid of the only function of a name, for regproc.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
-    parts = shown.parts_of(text)
-    found = [object_oid(each.routine_id) for each in shown.names.routines(parts)]
+    parts = view.parts_of(text)
+    found = [object_oid(each.routine_id) for each in view.names.routines(parts)]
     may_be_built_in = parts[:-1] in ((), (PG_CATALOG,)) or (not found and parts[-1] in EXTENSION_OF_FUNCTION)
     if may_be_built_in and (built_in := function_oid(parts[-1])) is not None:
         found.append(built_in)
@@ -127,41 +127,41 @@ def read_function(shown: CatalogView, text: str) -> int:
     return found[0]
 
 
-def read_signature(shown: CatalogView, text: str) -> int:
+def read_signature(view: CatalogView, text: str) -> int:
     """Return the oid of a function with the types of its inputs, for regprocedure.  Raises UndefinedFunctionError, InvalidTextError."""
-    parts, oids = read_arguments(shown, text)
-    shown.names.check_usage(parts, shown.access)
+    parts, oids = read_arguments(view, text)
+    view.names.check_usage(parts, view.access)
     built_in = _OF_SIGNATURES.get((parts[-1], oids))
     if built_in is not None and parts[:-1] in ((), (PG_CATALOG,)):
         return built_in
-    for routine in shown.names.routines(parts):
-        if routine.takes(signature_in(text, shown.names)[1]):
+    for routine in view.names.routines(parts):
+        if routine.takes(signature_in(text, view.names)[1]):
             return object_oid(routine.routine_id)
     if built_in is not None and parts[-1] in EXTENSION_OF_FUNCTION:
         return built_in
     raise UndefinedFunctionError(f'function "{text}" does not exist')
 
 
-def write_function(shown: CatalogView, oid: int) -> str | None:
+def write_function(view: CatalogView, oid: int) -> str | None:
     """Return the name of a function, with its schema unless the name alone finds only it."""
-    routine = routine_of(shown, oid)
+    routine = routine_of(view, oid)
     if routine is None:
-        return _built_in_name(shown, FUNCTION_NAMES[oid]) if oid in FUNCTION_NAMES else None
-    is_alone = shown.names.routines((routine.name,)) == [routine] and function_oid(routine.name) is None
-    return quoted_name(routine.name) if is_alone else qualified_name(routine, shown.names)
+        return _built_in_name(view, FUNCTION_NAMES[oid]) if oid in FUNCTION_NAMES else None
+    is_alone = view.names.routines((routine.name,)) == [routine] and function_oid(routine.name) is None
+    return quoted_name(routine.name) if is_alone else qualified_name(routine, view.names)
 
 
-def write_signature(shown: CatalogView, oid: int) -> str | None:
+def write_signature(view: CatalogView, oid: int) -> str | None:
     """Return the name of a function with the types of its inputs."""
-    if (routine := routine_of(shown, oid)) is not None:
-        return routine_name(routine, shown.names)
+    if (routine := routine_of(view, oid)) is not None:
+        return routine_name(routine, view.names)
     entry = BUILT_IN.get(oid)
-    return None if entry is None else f"{_built_in_name(shown, entry.name, quoted_name)}({','.join(map(shown.type_text, entry.arguments))})"
+    return None if entry is None else f"{_built_in_name(view, entry.name, quoted_name)}({','.join(map(view.type_text, entry.arguments))})"
 
 
-def _built_in_name(shown: CatalogView, name: str, written: Callable[[str], str] = str) -> str:
+def _built_in_name(view: CatalogView, name: str, written: Callable[[str], str] = str) -> str:
     """Return the name of a built-in function, with the schema of its extension if the search path lacks that."""
-    schemas = shown.names.extension_qualifiers(EXTENSION_OF_FUNCTION[name]) if name in EXTENSION_OF_FUNCTION else ()
+    schemas = view.names.extension_qualifiers(EXTENSION_OF_FUNCTION[name]) if name in EXTENSION_OF_FUNCTION else ()
     return ".".join([*map(quoted_name, schemas), written(name)])
 
 
@@ -170,20 +170,20 @@ def built_in_arguments(entry: FunctionEntry) -> str:
     return ", ".join([type_text(argument, None) for argument in entry.arguments])
 
 
-def _user_operator(shown: CatalogView, oid: int) -> OperatorDescriptor | None:
-    found = shown.catalog.member(descriptor_id(oid))
-    return found if isinstance(found, OperatorDescriptor) and found.database_id == shown.database_id else None
+def _user_operator(view: CatalogView, oid: int) -> OperatorDescriptor | None:
+    found = view.catalog.member(descriptor_id(oid))
+    return found if isinstance(found, OperatorDescriptor) and found.database_id == view.database_id else None
 
 
-def _operators_named(shown: CatalogView, parts: Sequence[str]) -> dict[int, OperatorEntry]:
+def _operators_named(view: CatalogView, parts: Sequence[str]) -> dict[int, OperatorEntry]:
     """Return the operators that a name finds, by oid."""
     found = {oid: each for oid, each in OPERATORS.items() if each.symbol == parts[-1] and parts[:-1] in ((), (PG_CATALOG,))}
-    return found | {object_oid(each.operator_id): operator_entry(each) for each in shown.names.operators(parts)}
+    return found | {object_oid(each.operator_id): operator_entry(each) for each in view.names.operators(parts)}
 
 
-def read_operator(shown: CatalogView, text: str) -> int:
+def read_operator(view: CatalogView, text: str) -> int:
     """Return the oid of the only operator with a symbol, for regoper.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
-    found = list(_operators_named(shown, shown.parts_of(text)))
+    found = list(_operators_named(view, view.parts_of(text)))
     if len(found) > 1:
         raise AmbiguousFunctionError(f"more than one operator named {text}")
     if not found:
@@ -191,93 +191,93 @@ def read_operator(shown: CatalogView, text: str) -> int:
     return found[0]
 
 
-def read_operands(shown: CatalogView, text: str) -> int:
+def read_operands(view: CatalogView, text: str) -> int:
     """Return the oid of an operator such as `+(integer,integer)` or `-(NONE,integer)`, for regoperator.  Raises SqlErrors."""
-    parts, types = read_arguments(shown, text, takes_none=True)
+    parts, types = read_arguments(view, text, takes_none=True)
     if len(types) != 2:
         raise UndefinedParameterError("an operator needs two types", hint="Write NONE for the left one of a prefix operator.")
-    shown.names.check_usage(parts, shown.access)
-    found = next((oid for oid, each in _operators_named(shown, parts).items() if (each.left, each.right) == types), None)
+    view.names.check_usage(parts, view.access)
+    found = next((oid for oid, each in _operators_named(view, parts).items() if (each.left, each.right) == types), None)
     if found is None:
         raise UndefinedFunctionError(f"operator does not exist: {text}")
     return found
 
 
-def write_operator(shown: CatalogView, oid: int) -> str | None:
+def write_operator(view: CatalogView, oid: int) -> str | None:
     """Return the symbol of an operator, with its schema unless no other has it."""
-    if (own := _user_operator(shown, oid)) is not None:
-        return operator_name(own, shown.names, is_qualified=list(_operators_named(shown, (own.name,))) != [oid])
+    if (own := _user_operator(view, oid)) is not None:
+        return operator_name(own, view.names, is_qualified=list(_operators_named(view, (own.name,))) != [oid])
     found = OPERATORS.get(oid)
     return (
         None
         if found is None
         else found.symbol
-        if list(_operators_named(shown, (found.symbol,))) == [oid]
+        if list(_operators_named(view, (found.symbol,))) == [oid]
         else f"{PG_CATALOG}.{found.symbol}"
     )
 
 
-def write_operands(shown: CatalogView, oid: int) -> str | None:
+def write_operands(view: CatalogView, oid: int) -> str | None:
     """Return the symbol of an operator with the types of its operands."""
-    if (own := _user_operator(shown, oid)) is not None:
-        return operator_signature(own, shown.names)
+    if (own := _user_operator(view, oid)) is not None:
+        return operator_signature(own, view.names)
     found = OPERATORS.get(oid)
-    return found and f"{found.symbol}({shown.type_text(found.left) if found.left else 'NONE'},{shown.type_text(found.right)})"
+    return found and f"{found.symbol}({view.type_text(found.left) if found.left else 'NONE'},{view.type_text(found.right)})"
 
 
-def operator_is_visible(shown: CatalogView, oid: int) -> bool:
+def operator_is_visible(view: CatalogView, oid: int) -> bool:
     """Answer pg_operator_is_visible()."""
-    own = _user_operator(shown, oid)
-    return own is None or is_visible(own, shown.names)
+    own = _user_operator(view, oid)
+    return own is None or is_visible(own, view.names)
 
 
-def _relation_name(shown: CatalogView, oid: int) -> str | None:
-    found = shown.relation(oid)
+def _relation_name(view: CatalogView, oid: int) -> str | None:
+    found = view.relation(oid)
     if found is not None:
-        return short_name(shown, found)
-    if (composite := find_composite(shown, oid)) is not None:
-        return shown.type_text(type_oid(composite.defined_type))
-    index = shown.index(oid)
+        return short_name(view, found)
+    if (composite := find_composite(view, oid)) is not None:
+        return view.type_text(type_oid(composite.defined_type))
+    index = view.index(oid)
     if index is None:
         return None
-    name, visible = quoted_name(index.index.name), shown.names.index((index.index.name,))
+    name, visible = quoted_name(index.index.name), view.names.index((index.index.name,))
     is_visible = visible is not None and visible[0].table_id == index.table.table_id
-    return name if is_visible else f"{quoted_name(shown.names.schema_of(index.table))}.{name}"
+    return name if is_visible else f"{quoted_name(view.names.schema_of(index.table))}.{name}"
 
 
-def _schema_id(shown: CatalogView, text: str) -> int:
+def _schema_id(view: CatalogView, text: str) -> int:
     name = checked_name_parts(text)[-1]
-    found = next((oid for oid, known in shown.schemas() if known == name), None)
+    found = next((oid for oid, known in view.schemas() if known == name), None)
     if found is None:
         raise InvalidSchemaNameError(f'schema "{name}" does not exist')
     return found
 
 
-def _schema_name(shown: CatalogView, oid: int) -> str | None:
-    return next((quoted_name(name) for known, name in shown.schemas() if known == oid), None)
+def _schema_name(view: CatalogView, oid: int) -> str | None:
+    return next((quoted_name(name) for known, name in view.schemas() if known == oid), None)
 
 
-def _role_id(shown: CatalogView, text: str) -> int:
+def _role_id(view: CatalogView, text: str) -> int:
     name = checked_name_parts(text)[-1]
-    role = shown.catalog.role(name)
-    if role is None and name != shown.user:
+    role = view.catalog.role(name)
+    if role is None and name != view.user:
         raise UndefinedObjectError(f'role "{text}" does not exist')
     return USER_OID if role is None else role_oid(role.role_id)
 
 
-def _dictionary_name(shown: CatalogView, oid: int) -> str | None:
+def _dictionary_name(view: CatalogView, oid: int) -> str | None:
     name = next((name for name, known in DICTIONARIES.items() if known == oid), None)
-    return name and ".".join([*map(quoted_name, shown.names.extension_qualifiers(name)), name])
+    return name and ".".join([*map(quoted_name, view.names.extension_qualifiers(name)), name])
 
 
-def _collation_id(shown: CatalogView, text: str) -> int:
-    return collation_oid(TEXT.with_collation(shown.names.collation(shown.parts_of(text))))
+def _collation_id(view: CatalogView, text: str) -> int:
+    return collation_oid(TEXT.with_collation(view.names.collation(view.parts_of(text))))
 
 
-def _collation_name(shown: CatalogView, oid: int) -> str | None:
-    own = shown.catalog.member(descriptor_id(oid))
-    if isinstance(own, CollationDescriptor) and own.database_id == shown.database.database_id:
-        return ".".join(map(quoted_name, shown.names.collation_parts(own.collation)))
+def _collation_name(view: CatalogView, oid: int) -> str | None:
+    own = view.catalog.member(descriptor_id(oid))
+    if isinstance(own, CollationDescriptor) and own.database_id == view.database.database_id:
+        return ".".join(map(quoted_name, view.names.collation_parts(own.collation)))
     names = (each.name for each in built_in_collations() if built_in_oid(each.name) == oid)
     return quoted_name(name) if (name := DEFAULT_NAME if oid == DEFAULT_OID else next(names, None)) else None
 
@@ -296,7 +296,7 @@ _READERS: dict[str, Callable[[CatalogView, str], int]] = {
 }
 _WRITERS: dict[str, Callable[[CatalogView, int], str | None]] = {
     "regclass": _relation_name,
-    "regtype": lambda shown, oid: None if (name := shown.type_text(oid)) == "???" else name,
+    "regtype": lambda view, oid: None if (name := view.type_text(oid)) == "???" else name,
     "regoper": write_operator,
     "regoperator": write_operands,
     "regcollation": _collation_name,
@@ -304,23 +304,23 @@ _WRITERS: dict[str, Callable[[CatalogView, int], str | None]] = {
     "regprocedure": write_signature,
     "regnamespace": _schema_name,
     "regdictionary": _dictionary_name,
-    "regrole": lambda shown, oid: None if (name := shown.role_name(oid)) is None else quoted_name(name),
+    "regrole": lambda view, oid: None if (name := view.role_name(oid)) is None else quoted_name(name),
 }
 OBJECT_KINDS = tuple(_READERS)
 """The names of the types."""
 
 
-def read_object(shown: CatalogView, kind: str, text: str) -> int:
+def read_object(view: CatalogView, kind: str, text: str) -> int:
     """Return the oid of a named object.  kind: the type, such as regclass.  Raises SqlErrors for unknown names."""
     word = text.strip()
     if word.isascii() and word.isdecimal():
         return cast(int, parse_text(word, OID))
-    return 0 if word == _nothing(kind) else _READERS[kind](shown, word)
+    return 0 if word == _nothing(kind) else _READERS[kind](view, word)
 
 
-def write_object(shown: CatalogView, kind: str, oid: int) -> str:
+def write_object(view: CatalogView, kind: str, oid: int) -> str:
     """Return the name of an object."""
-    return _nothing(kind) if not oid else _WRITERS[kind](shown, oid) or str(oid)
+    return _nothing(kind) if not oid else _WRITERS[kind](view, oid) or str(oid)
 
 
 def _nothing(kind: str) -> str:

@@ -1,19 +1,19 @@
-"""Keeps the rows of `pg_catalog` and `information_schema` between statements, and renews them where the catalogue has changed.
+"""Caches the rows of `pg_catalog` and `information_schema` between statements, and renews them where the catalogue has changed.
 
     pg_attribute = part of table a + part of table b + … + the rest, which belongs to no relation
 
-A part is made when a statement first needs it.  Its producer sees the catalogue through a `Shown` that lists only the part's relation,
-and that notes what else the producer uses:
+The first statement that needs a part makes it.  The producer sees the catalogue through a `CatalogView` that lists only the part's
+relation, and that notes what else the producer uses:
 
-    look-ups in the catalogue       the part serves every version in which they give the same results, also a transaction's draft
-    the user, or the search path    it serves only sessions that agree in these
-    the execution                   it shows the moment, and serves only this statement
+    lookups in the catalogue        the part is valid for every version that gives the same results, also a transaction's draft
+    the user, or the search path    it is valid only for sessions that agree in these
+    the execution                   it is volatile, and is not cached
 
 So a producer declares nothing, and its rows cannot be out of date.
 
 Invariants:
 - A lookup by a column that names a relation (`Layout.holders`) makes and checks no part of another relation.
-- Nothing that is kept holds a version of the catalogue in memory.
+- The cache holds no version of the catalogue in memory.
 """
 
 import threading
@@ -40,9 +40,9 @@ PARTS_OF_STEP = 32
 Steps: TypeAlias = Generator[None, None, T]
 """Work that yields wherever its caller should let other tasks run."""
 Producer: TypeAlias = Callable[[CatalogView], Iterable[Row]]
-"""Makes the rows of a table, for the objects that are shown."""
+"""Makes the rows of a table, for the objects that a view lists."""
 _Lookups: TypeAlias = dict[tuple[str, tuple[object, ...] | None], object]
-"""What a catalogue has answered, by the name of a method and its arguments, or by that of an attribute and None."""
+"""The answers of a catalogue, by the name of a method and its arguments, or by that of an attribute and None."""
 _keeping = threading.Lock()
 """Functions that the engine calls in its threads may make parts too."""
 
@@ -89,7 +89,7 @@ class _Part(IndexedRows):
 
 
 class _Recorder(Catalog):
-    """Stands for a catalogue, and notes all its answers.  Unlike a plan's `RecordingCatalog`, it leaves out no kind of look-up."""
+    """Wraps a catalogue, and notes all its answers.  Unlike a plan's `RecordingCatalog`, it leaves out no kind of look-up."""
 
     def __init__(self, catalog: Catalog, lookups: _Lookups) -> None:
         self._recording = (catalog, lookups)
@@ -115,15 +115,15 @@ class CachedTable:
 
     def __init__(self, execution: Execution, table: TableDescriptor, produce: Producer) -> None:
         self._execution, self._table, self._produce = execution, table, produce
-        self._shown = CatalogView(execution)
+        self._view = CatalogView(execution)
         self._catalog, self._cache = execution.catalog, execution.services.catalog_rows
         self._layout = layout_of(table)
         self._is_one_part = self._layout.holders is None
         self._parts: dict[int, IndexedRows] = {}
         """Those that the statement has used, by the oid of their relation; 0 for the rest."""
-        self._is_momentary = False
-        """Whether one of them shows the moment."""
-        self._whole: IndexedRows | None = None if self._is_one_part else self._kept(None, self._context(), None)
+        self._is_volatile = False
+        """Whether one of them is volatile."""
+        self._whole: IndexedRows | None = None if self._is_one_part else self._cached(None, self._context(), None)
 
     def all(self) -> Steps[IndexedRows]:
         """Return all rows."""
@@ -131,19 +131,19 @@ class CachedTable:
             return (yield from self._part(None))
         if self._whole is None:
             rows: list[Row] = []
-            for number, relation in enumerate([*self._shown.relations(), None], start=1):
+            for number, relation in enumerate([*self._view.relations(), None], start=1):
                 rows += (yield from self._part(relation)).rows
                 if number % PARTS_OF_STEP == 0:
                     yield
             self._whole = whole = _Part(rows, self._catalog, None, None)
-            if not self._is_momentary:
+            if not self._is_volatile:
                 self._keep(None, self._context(), whole)
         return self._whole
 
     def find(self, position: int, value: Datum) -> Steps[Sequence[Row]]:
         """Return the rows that have a value in a column."""
         is_holder = self._whole is None and names_holder(self._layout, self._table.columns[position], value)
-        relations = self._shown.holders(value) if is_holder else None
+        relations = self._view.holders(value) if is_holder else None
         if relations is None:
             return (yield from self.all()).find(position, value)
         rows: list[Row] = []
@@ -153,39 +153,39 @@ class CachedTable:
 
     def _part(self, relation: Relation | None) -> Steps[IndexedRows]:
         oid = 0 if relation is None else relation_oid(relation)
-        part = self._parts.get(oid) or self._kept(oid, None, relation) or self._kept(oid, self._context(), relation)
+        part = self._parts.get(oid) or self._cached(oid, None, relation) or self._cached(oid, self._context(), relation)
         self._parts[oid] = part = part or (yield from self._made(oid, relation))
         return part
 
     def _made(self, oid: int, relation: Relation | None) -> Steps[IndexedRows]:
         lookups: _Lookups = {}
         only = None if self._is_one_part else () if relation is None else (relation,)
-        shown = CatalogView(self._execution, _Recorder(self._catalog, lookups), only)
-        rows, made = list[Row](), iter(self._produce(shown))
+        view = CatalogView(self._execution, _Recorder(self._catalog, lookups), only)
+        rows, made = list[Row](), iter(self._produce(view))
         while len(more := list(islice(made, SLICE_ROWS_MAX))) == SLICE_ROWS_MAX:
             rows += more
             yield
         part = _Part(rows + more, self._catalog, relation, lookups)
         self._execution.services.catalog_rows_made += len(part.rows)
-        if shown.moments:
-            self._is_momentary = True
+        if view.volatile_uses:
+            self._is_volatile = True
         else:
-            self._keep(oid, self._context() if shown.is_personal else None, part)
+            self._keep(oid, self._context() if view.uses_session else None, part)
         return part
 
     def _context(self) -> object:
-        """Return all of the session that rows may depend on, unless they show the moment."""
+        """Return all of the session that rows may depend on, unless they are volatile."""
         session = self._execution.session
         formats = map(session.settings.get, FORMAT_SETTINGS)
         return session.user, session.current_user, session.search_path, self._catalog.temporary_schema_id, *formats
 
-    def _kept(self, oid: int | None, context: object, relation: Relation | None) -> _Part | None:
+    def _cached(self, oid: int | None, context: object, relation: Relation | None) -> _Part | None:
         """Return a part that serves the statement.  oid: None for all parts together; context: None for one that any session can use."""
-        part: _Part | None = self._cache.get((self._table.table_id, self._shown.database_id, oid, context))
+        part: _Part | None = self._cache.get((self._table.table_id, self._view.database_id, oid, context))
         return part if part is not None and part.serves(self._catalog, relation) else None
 
     def _keep(self, oid: int | None, context: object, part: _Part) -> None:
         size = PART_BYTES + len(part.rows) * len(self._table.columns) * VALUE_BYTES
         with _keeping:
-            self._cache.note_database(self._shown.database_id, self._catalog)
-            self._cache.keep((self._table.table_id, self._shown.database_id, oid, context), part, size)
+            self._cache.note_database(self._view.database_id, self._catalog)
+            self._cache.keep((self._table.table_id, self._view.database_id, oid, context), part, size)

@@ -1,6 +1,6 @@
 """The virtual tables as one statement reads them, in either executor.
 
-    rows that follow from the catalogue and the session      are kept between statements (`kept_rows`)
+    rows that follow from the catalogue and the session      are cached between statements (`row_cache`)
     rows that other nodes have                               are fetched once for the statement
 
 Invariants:
@@ -38,7 +38,7 @@ class VirtualTable:
 
     def __init__(self, execution: Execution, table: TableDescriptor) -> None:
         self._execution, self._table, self._schema = execution, table, virtual_schema(table)
-        self._kept = _cached_table(execution, table)
+        self._cached = _cached_table(execution, table)
         self._all: IndexedRows | None = None
         self._found: dict[Pair, Sequence[Row]] = {}
         """Cache of lookups."""
@@ -52,13 +52,13 @@ class VirtualTable:
         """Return the rows that have one of some distinct values.  is_repeated: other lookups will follow.  Raises PortError."""
         positions = () if len(pairs) < 2 else {position for position, _ in pairs}
         fetched, rows = None, list[Row]()
-        if self._kept is None and self._all is None and self._schema == PG_CATALOG and not is_repeated and pairs and len(positions) < 2:
+        if self._cached is None and self._all is None and self._schema == PG_CATALOG and not is_repeated and pairs and len(positions) < 2:
             values = {self._table.columns[pairs[0][0]].name: {value for _, value in pairs}}
-            fetched = IndexedRows(await fetched_rows(self._shown, self._table, values))
+            fetched = IndexedRows(await fetched_rows(self._view, self._table, values))
         for pair in pairs:
             found = self._found.get(pair)
             if found is None:
-                found = await _paced(self._kept.find(*pair)) if self._kept else (fetched or await self._indexed()).find(*pair)
+                found = await _run_steps(self._cached.find(*pair)) if self._cached else (fetched or await self._indexed()).find(*pair)
                 self._found[pair] = found
                 self.rows_seen += len(found) or 1
             rows += found
@@ -66,20 +66,20 @@ class VirtualTable:
 
     async def _indexed(self) -> IndexedRows:
         if self._all is None:
-            if self._kept is not None:
-                self._all = await _paced(self._kept.all())
+            if self._cached is not None:
+                self._all = await _run_steps(self._cached.all())
             elif self._schema == PG_CATALOG:
-                self._all = IndexedRows(await fetched_rows(self._shown, self._table, {}))
+                self._all = IndexedRows(await fetched_rows(self._view, self._table, {}))
             else:
                 self._all = IndexedRows(await system_rows(self._execution, self._table))
             self.rows_seen += len(self._all.rows)
         return self._all
 
     def _completed(self, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
-        return with_live_columns(self._shown, self._table, rows, wanted) if self._schema == PG_CATALOG else rows
+        return with_live_columns(self._view, self._table, rows, wanted) if self._schema == PG_CATALOG else rows
 
     @cached_property
-    def _shown(self) -> CatalogView:
+    def _view(self) -> CatalogView:
         return CatalogView(self._execution)
 
 
@@ -102,10 +102,10 @@ class VirtualTables:
 
     def object_id(self, kind: str, text: str) -> int:
         """Return the oid of a named object."""
-        return read_object(self._shown, kind, text)
+        return read_object(self._view, kind, text)
 
     @cached_property
-    def _shown(self) -> CatalogView:
+    def _view(self) -> CatalogView:
         return CatalogView(self._execution)
 
 
@@ -117,11 +117,11 @@ def _cached_table(execution: Execution, table: TableDescriptor) -> CachedTable |
     return CachedTable(execution, table, catalog_rows(table)) if schema == PG_CATALOG and not is_fetched(table) else None
 
 
-def rows_with(shown: CatalogView, table: TableDescriptor, column: str, value: Datum) -> list[dict[str, Datum]]:
-    """Return the rows of a kept table that have a value in a column, by column name, for a function, which cannot wait."""
-    kept, names = _cached_table(shown.execution, table), [each.name for each in table.columns]
-    assert kept is not None, table.name
-    steps = kept.find(names.index(column), value)
+def rows_with(view: CatalogView, table: TableDescriptor, column: str, value: Datum) -> list[dict[str, Datum]]:
+    """Return the rows of a cached table that have a value in a column, by column name, for a function, which cannot wait."""
+    cached, names = _cached_table(view.execution, table), [each.name for each in table.columns]
+    assert cached is not None, table.name
+    steps = cached.find(names.index(column), value)
     while True:
         try:
             next(steps)
@@ -129,7 +129,7 @@ def rows_with(shown: CatalogView, table: TableDescriptor, column: str, value: Da
             return [dict(zip(names, row)) for row in end.value]
 
 
-async def _paced(steps: Steps[T]) -> T:
+async def _run_steps(steps: Steps[T]) -> T:
     """Do some work, and let other tasks run between its steps."""
     while True:
         try:

@@ -9,7 +9,7 @@ import trio
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.errors import IntegrityError
-from dsdb.sql.ddl.tables.online import column_fill, index_fill
+from dsdb.sql.ddl.tables.online import column_backfill, index_backfill
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.txn.block_writer import BlockWriter
 
@@ -56,7 +56,7 @@ def test_a_fill_overwrites_no_newer_write(connection: Connection, monkeypatch: p
     counts = count_block_rows(monkeypatch)
     writes = ["UPDATE t SET a = -7 WHERE id = 7", "DELETE FROM t WHERE id = 8", "BEGIN; UPDATE t SET a = -9 WHERE id = 9", "COMMIT"]
     with connection.clone() as other:
-        write_before(monkeypatch, column_fill, "write_part", other, writes)
+        write_before(monkeypatch, column_backfill, "write_chunk", other, writes)
         connection.execute("ALTER TABLE t ADD b INT GENERATED ALWAYS AS (2 * a) STORED")
     assert connection.execute("SELECT * FROM t WHERE id BETWEEN 7 AND 9 ORDER BY id").fetchall() == [(7, -7, -14), (9, -9, -18)]
     assert connection.execute("SELECT count(*) FROM t WHERE b = 2 * a").fetchall() == [(ROWS - 1,)]
@@ -65,7 +65,7 @@ def test_a_fill_overwrites_no_newer_write(connection: Connection, monkeypatch: p
 
 def test_a_row_that_moves_behind_a_fill_gets_its_value(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     with connection.clone() as other:
-        write_before(monkeypatch, column_fill, "write_part", other, ["UPDATE t SET id = -id WHERE id = 2000"])
+        write_before(monkeypatch, column_backfill, "write_chunk", other, ["UPDATE t SET id = -id WHERE id = 2000"])
         connection.execute("ALTER TABLE t ADD number SERIAL")
     assert connection.execute("SELECT count(DISTINCT number), min(id) FROM t").fetchall() == [(ROWS, -2000)]
 
@@ -82,7 +82,7 @@ def test_large_values_are_filled_in_smaller_parts(connection: Connection, monkey
 def test_an_index_is_sorted_by_runs_and_corrected_by_blocks(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     connection.execute(f"INSERT INTO t SELECT i, -i FROM generate_series({ROWS + 1}, {2 * ROWS}) s(i)")
     with connection.clone() as other:
-        write_before(monkeypatch, index_fill, "_write_span", other, ["UPDATE t SET a = a + 10000 WHERE id % 20 = 0"])
+        write_before(monkeypatch, index_backfill, "_write_span", other, ["UPDATE t SET a = a + 10000 WHERE id % 20 = 0"])
         monkeypatch.setattr(bulk_limits, "SPAN_BYTES", 1)
         monkeypatch.setattr(bulk_limits, "PART_BLOCK_ROWS_MIN", 2)
         counts = count_block_rows(monkeypatch)

@@ -7,7 +7,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.ddl.tables.online import index_fill
+from dsdb.sql.ddl.tables.online import index_backfill
 from tests.driver.test_column_fill import count_block_rows, write_before
 
 pytestmark = pytest.mark.long
@@ -46,7 +46,7 @@ def test_rows_that_change_during_the_load_are_corrected(connection: Connection, 
     counts = count_block_rows(monkeypatch)
     writes = "UPDATE t SET tags = '{-1, 7, 8}' WHERE id = 8; DELETE FROM t WHERE id = 123; INSERT INTO t VALUES (0, '{1000}', 'row 1230')"
     with connection.clone() as other:
-        write_before(monkeypatch, index_fill, "_write_span", other, [writes])
+        write_before(monkeypatch, index_backfill, "_write_span", other, [writes])
         connection.execute(INDEX)
     assert sum(counts) > 5 * ROWS
     check_entries(connection)

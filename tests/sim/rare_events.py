@@ -24,7 +24,7 @@ from dsdb.node import parts, served_methods
 from dsdb.sql.bind.writes import actions
 from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.ddl.tables.online import chunks, index_fill
+from dsdb.sql.ddl.tables.online import chunks, index_backfill
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
@@ -411,8 +411,8 @@ class Hooks:
             return wrapped
 
         # Small tables are loaded too, and their rows are read in several parts.
-        self.wrap(index_fill, "LOADED_ROWS_MIN", lambda _: LOADED_ROWS_MIN)
-        self.wrap(chunks, "PART_ROWS_MIN", lambda _: PART_ROWS_MIN)
+        self.wrap(index_backfill, "LOADED_ROWS_MIN", lambda _: LOADED_ROWS_MIN)
+        self.wrap(chunks, "CHUNK_ROWS_MIN", lambda _: PART_ROWS_MIN)
         self.wrap(bulk_limits, "PART_BLOCK_ROWS_MIN", lambda _: PART_ROWS_MIN + 1)
         # Two of three changes go in steps, as those of large tables do.
         turns = itertools.cycle((False, False, True))

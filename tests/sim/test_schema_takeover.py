@@ -5,8 +5,8 @@ from typing import Any
 
 import trio
 
-from dsdb.sql.ddl.tables.online import index_fill, table_work
-from dsdb.sql.ddl.tables.online.chunks import OnlineParts
+from dsdb.sql.ddl.tables.online import index_backfill, table_work
+from dsdb.sql.ddl.tables.online.chunks import OnlineChunks
 from tests.sim.index_entries import check_indexes
 from tests.sim.node_clients import Model, execute
 from tests.sim.node_sim import Simulation, simulate
@@ -29,8 +29,8 @@ def test_a_late_part_of_a_load_leaves_no_entry_in_a_validated_index() -> None:
                 has_read, is_validated, has_loaded = trio.Event(), trio.Event(), trio.Event()
 
                 def run_part(original: Any) -> Any:
-                    async def wrapped(work: OnlineParts, part: Any) -> Any:
-                        is_late = getattr(part, "func", None) is index_fill._write_span and not has_read.is_set()
+                    async def wrapped(work: OnlineChunks, part: Any) -> Any:
+                        is_late = getattr(part, "func", None) is index_backfill._write_span and not has_read.is_set()
                         if is_late:
                             has_read.set()
                             await is_validated.wait()
@@ -50,7 +50,7 @@ def test_a_late_part_of_a_load_leaves_no_entry_in_a_validated_index() -> None:
 
                     return wrapped
 
-                self.hooks.wrap(OnlineParts, "run", run_part)
+                self.hooks.wrap(OnlineChunks, "run", run_part)
                 self.hooks.wrap(table_work, "correct_index", correct_index)
                 async with trio.open_nursery() as changing:
                     changing.start_soon(execute, node, "CREATE INDEX CONCURRENTLY i ON t (a)")

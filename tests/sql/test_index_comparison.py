@@ -9,7 +9,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID, TableDescriptor
-from dsdb.sql.ddl.tables.online.chunks import OnlineParts
+from dsdb.sql.ddl.tables.online.chunks import OnlineChunks
 from dsdb.sql.ddl.tables.online.index_comparison import PAGE_ROWS
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
 from dsdb.sql.errors import UniqueViolationError
@@ -80,7 +80,7 @@ def test_differences_are_corrected() -> None:
     async def scenario(database: LocalDatabase, session: SessionState) -> None:
         await _damage(database)
         services, table = database.services, await _table(database)
-        parts = OnlineParts(services, lambda catalog: True, lambda rows: None, 0)
+        parts = OnlineChunks(services, lambda catalog: True, lambda rows: None, 0)
         binder = StatementBinder(await load_catalog(services.begin()), session, (), 0)
         target = Target(table, binder.database.name)
         for index in table.indexes:

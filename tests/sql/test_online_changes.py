@@ -16,7 +16,7 @@ from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.leases import FENCE_MS
 from dsdb.sql.catalog.node_lease import VersionNotice
-from dsdb.sql.ddl.tables.online import index_fill, online_change
+from dsdb.sql.ddl.tables.online import index_backfill, online_change
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import RangeUnavailableError
@@ -180,7 +180,7 @@ def test_a_change_that_is_cancelled_at_any_version_is_undone_or_complete(change:
 
 
 def test_a_change_is_not_undone_because_its_rows_cannot_be_reached_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(index_fill, "LOADED_ROWS_MIN", 10)
+    monkeypatch.setattr(index_backfill, "LOADED_ROWS_MIN", 10)
 
     async def scenario(one: Client, two: Client) -> None:
         run, failures = one.database.runner.run, 2

@@ -18,8 +18,8 @@ from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, sche
 from dsdb.sql.ddl.tables import rewrite
 from dsdb.sql.ddl.tables.online import online_change
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change
+from dsdb.sql.ddl.tables.online.statement_job import StatementJob
 from dsdb.sql.ddl.tables.online.table_work import TableWork
-from dsdb.sql.ddl.tables.online.whole_change import WholeChange
 from dsdb.sql.errors import ForeignKeyViolationError, SqlError, UnknownOutcomeError
 from tests.sql.conformance import telling
 from tests.sql.test_ddl_transactions import Client
@@ -102,7 +102,7 @@ def test_a_rewrite_that_two_nodes_run_takes_effect_once() -> None:
         await take_over(two)
         assert pending.whole is not None
         with pytest.raises(SqlError, match="has ended"):
-            await WholeChange(job, pending.whole, lambda: job, lambda _: None).run("defaultdb", one.database.services)
+            await StatementJob(job, pending.whole, lambda: job, lambda _: None).run("defaultdb", one.database.services)
         assert await two.run("SELECT max(a) FROM t") == [(104,)]
 
     run(scenario)

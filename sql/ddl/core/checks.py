@@ -68,7 +68,7 @@ def check_changes(editor: CatalogEditor, session: SessionState) -> None:
         elif new is not None:
             _check_new(new, access, editor)
             editor.changes[key] = (None, _owned(new, access.role, editor.catalog))
-    check_needs(editor, access)
+    check_dependencies(editor, access)
 
 
 def _owned(new: Any, role: RoleDescriptor, catalog: Catalog) -> Any:
@@ -137,10 +137,10 @@ def _check_change(old: AnyDescriptor, new: AnyDescriptor | None, access: Access,
     access.check_owner(old)
 
 
-def check_may_drop(held: TableDescriptor | SequenceDescriptor | Member, access: Access) -> None:
+def check_may_drop(desc: TableDescriptor | SequenceDescriptor | Member, access: Access) -> None:
     """Check that the user owns a relation or its schema.  Raises InsufficientPrivilegeError."""
-    if not access.owns_schema(held.database_id, held.schema_id):
-        access.check_owner(held)
+    if not access.owns_schema(desc.database_id, desc.schema_id):
+        access.check_owner(desc)
 
 
 def check_owns_type(labels: EnumLabels, database: DatabaseDescriptor, access: Access) -> None:
@@ -177,7 +177,7 @@ def check_type_changes(old: DatabaseDescriptor, new: DatabaseDescriptor, access:
             check_may_place_type(labels.schema_id, old, access, editor.catalog)
 
 
-def check_needs(editor: CatalogEditor, access: Access) -> None:
+def check_dependencies(editor: CatalogEditor, access: Access) -> None:
     """Check an editor's changes, and mark the new members that are temporary.  Raises SqlErrors."""
     for key, (old, new) in list(editor.changes.items()):
         if not isinstance(new, TableDescriptor | Member):
@@ -212,12 +212,12 @@ def is_temporary(member: Member, catalog: Catalog) -> bool:
     return member.is_temporary or member.schema_id == catalog.temporary_schema_id or _temporary_need(member, catalog) is not None
 
 
-def _temporary_need(held: TableDescriptor | Member, catalog: Catalog) -> str | None:
-    """Return the name of a temporary object that a lasting one needs; None if there is none."""
+def _temporary_need(desc: TableDescriptor | Member, catalog: Catalog) -> str | None:
+    """Return the name of a temporary object that a permanent one needs; None if there is none."""
     own = catalog.temporary_schema_id
-    if own is None or held.schema_id == own or (isinstance(held, Member) and held.is_temporary):
+    if own is None or desc.schema_id == own or (isinstance(desc, Member) and desc.is_temporary):
         return None
-    for number in needed_ids(held):
+    for number in needed_ids(desc):
         found, member = place_and_name(number, catalog), catalog.member(number)
         if found is not None and (found[0] == own or (member is not None and member.is_temporary)):
             return found[1]

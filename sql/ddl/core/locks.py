@@ -4,7 +4,7 @@
     postgres, in a block   lock, and run again if the catalogue is new      the same
     postgres, by itself    the same, but later writers pass while it waits  the same; a job has the locks only between its work
     strict                 wait for running writes                          nothing
-    at once                note the locks; the commit checks that nobody has a conflicting one (rule 55)
+    at once (rule 55)      note the locks; the commit checks that nobody has a conflicting one
 
 A table lock keeps out the writers that the change would fail, and no reader.  Locks on objects and names keep out other schema changes.
 
@@ -83,7 +83,7 @@ async def lock_named(named: Sequence[Lock], execution: Execution) -> None:
 
 
 def exclude(locks: Iterable[Lock], exclusion: Exclusion) -> None:
-    """Note locks that a change at once would take.  Explicit ones of others are stored, and implicit ones may be only in their nodes."""
+    """Note locks that a change at once (rule 55) would take.  Others' explicit locks are stored; implicit ones may be only in memory."""
     for target, mode, is_implicit in locks:
         exclusion.keys[target.key] = None
         if target.kind is TargetKind.TABLE and not is_implicit:

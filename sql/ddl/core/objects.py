@@ -63,18 +63,18 @@ class Place(NamedTuple):
         return PUBLIC_SCHEMA if schema is None else schema.name
 
 
-class Need(NamedTuple):
+class Dependency(NamedTuple):
     """A dependency on the object with an id, or on one of its columns.  type: the one that it stands for, which may be an array."""
 
     object_id: int
-    strength: str = NORMAL
+    deptype: str = NORMAL
     column_id: int = 0
     type: SqlType | None = None
 
 
-def need_of(type_: SqlType) -> Need:
+def type_dependency(type_: SqlType) -> Dependency:
     """Return the dependency on a named type."""
-    return Need(id_of_type(type_), type=type_)
+    return Dependency(id_of_type(type_), type=type_)
 
 
 class Address(NamedTuple):
@@ -89,7 +89,7 @@ class CatalogObject:
     """An object of any kind."""
 
     WORDS: ClassVar[tuple[str, ...]] = ()
-    """The words by which statements name the kind (`parse.objects.object_names`)."""
+    """The words by which statements name the kind (`dsdb.sql.parse.object_names`)."""
     LISTED_IN: ClassVar[str]
     """The table of pg_catalog that lists the kind."""
     DUMPED_AS: ClassVar[str] = ""
@@ -101,7 +101,7 @@ class CatalogObject:
 
     place: Place
     noun: str
-    """What it is, as messages name it."""
+    """Its kind, as messages name it."""
     name: str
     object_id: int = 0
     """0 if others cannot depend on it as a whole."""
@@ -135,7 +135,7 @@ class CatalogObject:
 
     @property
     def key(self) -> tuple[object, ...]:
-        """What tells it from all other objects."""
+        """A value that identifies it among all objects."""
         return (type(self), self.object_id)
 
     @property
@@ -149,17 +149,17 @@ class CatalogObject:
         return True
 
     def named(self, *, is_qualified: bool) -> str:
-        """Return its name as statements have it."""
+        """Return its name as SQL."""
         has_schema = is_qualified and self.schema_id is not None
         return (f"{quoted_name(self.place.schema_name(self.schema_id or 0))}." if has_schema else "") + quoted_name(self.name)
 
     @property
     def description(self) -> str:
-        """Its kind and name, as messages have them."""
+        """Its kind and name, for messages."""
         return f"{self.noun} {self.named(is_qualified=not self.is_visible)}"
 
-    def written(self, *, for_grant: bool = False) -> str:
-        """Return its kind and name, as dumps have them after ALTER, COMMENT ON or GRANT … ON."""
+    def sql_name(self, *, for_grant: bool = False) -> str:
+        """Return its kind and name as SQL, which follow ALTER, COMMENT ON or GRANT … ON."""
         return f"{self.noun.upper()} {self.named(is_qualified=bool(self.schema_id))}"
 
     def definition(self) -> str | None:
@@ -173,21 +173,21 @@ class CatalogObject:
     def comment_statements(self) -> Iterator[str]:
         """Yield the statements that give it its comments."""
         if self.comment is not None:
-            yield f"COMMENT ON {self.written()} IS {quoted_text(self.comment)}"
+            yield f"COMMENT ON {self.sql_name()} IS {quoted_text(self.comment)}"
 
     # ---- Dependencies ----
 
     @property
-    def whole(self) -> "CatalogObject | None":
+    def part_of(self) -> "CatalogObject | None":
         """The object that it is an internal part of, and that stands for it when something that it needs is dropped."""
         return None
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield the objects that it depends on."""
         if self.schema_id is not None:
-            yield Need(self.schema_id or self.place.database.database_id)
+            yield Dependency(self.schema_id or self.place.database.database_id)
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield the columns that it uses, of tables that it `needs`.  This may parse texts, so it is asked only if columns matter."""
         yield from ()
 
@@ -229,17 +229,17 @@ class CatalogObject:
         """Give it another name, or move it to another schema.  Raises SqlErrors, for instance if the name is taken."""
         raise NotImplementedError
 
-    def give(self, editor: CatalogEditor, owner_id: int) -> None:
+    def set_owner(self, editor: CatalogEditor, owner_id: int) -> None:
         """Change its owner.  As in PostgreSQL, the old one keeps no right, even if it had one before it was the owner."""
         if owner_id != self.owner_id:
             self.change(editor, owner_id=owner_id, grants=with_new_owner(self.grants, self.owner_id, owner_id))
 
     @property
-    def is_owned_alone(self) -> bool:
+    def has_own_owner(self) -> bool:
         """Whether it has an owner of its own, and not that of another object."""
         return self.owner_id is not None
 
-    def forget_roles(self, editor: CatalogEditor, role_ids: set[int]) -> None:
+    def remove_roles(self, editor: CatalogEditor, role_ids: set[int]) -> None:
         """Remove roles from its definition, because DROP OWNED names them."""
 
 
@@ -257,26 +257,26 @@ class DependencyGraph(Protocol):
 
 GraphOf: TypeAlias = Callable[[Place], DependencyGraph]
 """`dsdb.sql.ddl.planning` passes this to the statements that must look at objects of other kinds."""
-_HeldT = TypeVar("_HeldT", bound=Owned)
+_DescT = TypeVar("_DescT", bound=Owned)
 
 
-class DescribedObject(CatalogObject, Generic[_HeldT]):
-    """An object with a descriptor of its own, which is `held`."""
+class DescribedObject(CatalogObject, Generic[_DescT]):
+    """An object with a descriptor of its own, which is `desc`."""
 
-    def __init__(self, place: Place, held: _HeldT) -> None:
-        self.place, self.held, self.stored_in = place, held, key_of(held)
-        self.object_id, self.name, self.owner_id, self.grants = self.stored_in[1], held.name, held.owner_id, held.grants
-        self.comment = held.comment
+    def __init__(self, place: Place, desc: _DescT) -> None:
+        self.place, self.desc, self.stored_in = place, desc, key_of(desc)
+        self.object_id, self.name, self.owner_id, self.grants = self.stored_in[1], desc.name, desc.owner_id, desc.grants
+        self.comment = desc.comment
 
     def change(self, editor: CatalogEditor, **fields: Any) -> None:
         """Replace fields of the descriptor, unless it has been removed."""
-        current = editor.current(self.held)
+        current = editor.current(self.desc)
         if current is not None:
             editor.put(msgspec.structs.replace(current, **fields))
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove the descriptor."""
-        editor.remove(self.held)
+        editor.remove(self.desc)
 
 
 def check_schema_right(name: str, right: Right, place: Place, access: Access) -> None:
@@ -295,9 +295,9 @@ class MemberObject(DescribedObject[MemberT]):
 
     DESCRIPTOR: ClassVar[type[Member]]
 
-    def __init__(self, place: Place, held: MemberT) -> None:
-        super().__init__(place, held)
-        self.noun, self.schema_id = held.noun, held.schema_id
+    def __init__(self, place: Place, desc: MemberT) -> None:
+        super().__init__(place, desc)
+        self.noun, self.schema_id = desc.noun, desc.schema_id
 
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
@@ -305,15 +305,15 @@ class MemberObject(DescribedObject[MemberT]):
         members: list[Any] = [each for each in place.catalog.members(place.database.database_id) if type(each) is cls.DESCRIPTOR]
         return [cls(place, each) for each in members]
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its schema, its types, and all that its texts name."""
-        types = [need for need in map(need_of, named_types_of(self.held)) if need.object_id != self.object_id]
-        others = [Need(number) for number in needed_ids(self.held) if all(need.object_id != number for need in types)]
+        types = [need for need in map(type_dependency, named_types_of(self.desc)) if need.object_id != self.object_id]
+        others = [Dependency(number) for number in needed_ids(self.desc) if all(need.object_id != number for need in types)]
         return iter((*super().needs(), *types, *others))
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield the columns that its texts read."""
-        return (Need(each.table_id, NORMAL, column_id) for each in self.held.table_references for column_id, _ in each.columns)
+        return (Dependency(each.table_id, NORMAL, column_id) for each in self.desc.table_references for column_id, _ in each.columns)
 
 
 class RelationObject(DescribedObject[_RelationT]):
@@ -321,9 +321,9 @@ class RelationObject(DescribedObject[_RelationT]):
 
     LISTED_IN = "pg_class"
 
-    def __init__(self, place: Place, held: _RelationT) -> None:
-        super().__init__(place, held)
-        self.noun, self.schema_id = kind_of_owned(held), held.schema_id
+    def __init__(self, place: Place, desc: _RelationT) -> None:
+        super().__init__(place, desc)
+        self.noun, self.schema_id = kind_of_owned(desc), desc.schema_id
 
     @classmethod
     def missing(cls, name: ObjectName, place: Place) -> SqlError:
@@ -337,15 +337,15 @@ class RelationObject(DescribedObject[_RelationT]):
     @property
     def is_visible(self) -> bool:
         """Whether its name finds it without a schema."""
-        return self.place.names.relation((self.name,)) == self.held
+        return self.place.names.relation((self.name,)) == self.desc
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it.  Tables do that in ALTER TABLE, together with their indexes and sequences."""
-        if editor.catalog.is_relation(schema_id or self.held.database_id, name):
+        if editor.catalog.is_relation(schema_id or self.desc.database_id, name):
             where = "" if schema_id == self.schema_id else f' in schema "{self.place.schema_name(schema_id or 0)}"'
             raise DuplicateTableError(f'relation "{name}" already exists{where}')
         self.change(editor, name=name, schema_id=schema_id)
-        renew_types(editor, self.held.database_id)
+        renew_types(editor, self.desc.database_id)
 
 
 def renew_types(editor: CatalogEditor, database_id: int) -> None:

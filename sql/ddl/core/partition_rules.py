@@ -1,6 +1,6 @@
 """The rules between a partition and its parent that any change of the catalogue must keep.
 
-Not here: the statements that create, attach and detach partitions (`dsdb.sql.ddl.schema.partitions`).
+Not here: the statements that create, attach and detach partitions (`dsdb.sql.ddl.tables.partitions`).
 """
 
 import msgspec

@@ -176,7 +176,7 @@ async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
         give_up_at = deadline_of(execution)
         if execution.session.settings.is_postgres_mode:
             # The change may be waiting for this transaction, and the search for deadlocks sees only this kind of wait.
-            await wait_for_holders([table_lock(table, LockMode.SHARE_UPDATE_EXCLUSIVE)], execution, lambda held: (held.transaction,))
+            await wait_for_holders([table_lock(table, LockMode.SHARE_UPDATE_EXCLUSIVE)], execution, lambda desc: (desc.transaction,))
         await wait_for_change(table, execution, give_up_at)
         raise DeadlineExceededError(f'table "{table.name}" was changed meanwhile')
 

@@ -61,12 +61,12 @@ def _reached(
     for target in targets:
         visit(target)
         while path:
-            dependent, strength = next(path[-1][1], (None, NORMAL))
+            dependent, deptype = next(path[-1][1], (None, NORMAL))
             if dependent is None:
                 done = path.pop()[0]
                 found.append((done, path[-1][0] if path else done))
                 continue
-            if strength != NORMAL:
+            if deptype != NORMAL:
                 silent.add(dependent.key)
             visit(dependent)
     return found[::-1], silent

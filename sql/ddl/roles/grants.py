@@ -50,7 +50,7 @@ class Granted(Protocol):
 
     @property
     def noun(self) -> str:
-        """What it is, as messages name it."""
+        """Its kind, as messages name it."""
 
     @property
     def name(self) -> str:
@@ -96,8 +96,8 @@ class GrantChange:
             if is_built_in(name, self._place.names, is_all=self._statement.is_all):
                 notices += grant_on_built_in(name, self._statement, self._role_ids, self._access)
                 continue
-            for held in self._all_in(name) if self._statement.is_all else [ObjectGraph(self._place).find_any_relation(name)]:
-                notices += self._fitted(held)._change(held)
+            for target in self._all_in(name) if self._statement.is_all else [ObjectGraph(self._place).find_any_relation(name)]:
+                notices += self._fitted(target)._change(target)
         return tuple(notices)
 
     def _all_in(self, name: ObjectName) -> list[CatalogObject]:
@@ -105,13 +105,13 @@ class GrantChange:
         schema = self._place.names.schema(str(name))
         every = [each for kind in KINDS if name.kind in kind.WORDS for each in kind.every(self._place)]
         found = [each for each in every if each.schema_id == (0 if schema is None else schema.schema_id)]
-        return [each for each in found if name.kind in (each.held.words if isinstance(each, Routine) else ("TABLE", each.noun.upper()))]
+        return [each for each in found if name.kind in (each.desc.words if isinstance(each, Routine) else ("TABLE", each.noun.upper()))]
 
-    def _fitted(self, held: CatalogObject) -> "GrantChange":
+    def _fitted(self, target: CatalogObject) -> "GrantChange":
         """Return the change with the rights that an object has whose kind the statement does not tell.  Raises InvalidGrantError."""
-        if not isinstance(held, RelationObject):
+        if not isinstance(target, RelationObject):
             return self
-        given, kind = self._statement.rights, GrantedKind.SEQUENCE if held.noun == "sequence" else GrantedKind.TABLE
+        given, kind = self._statement.rights, GrantedKind.SEQUENCE if target.noun == "sequence" else GrantedKind.TABLE
         if self._statement.kind is kind and not given & ~RIGHTS_OF[kind]:
             return self
         if given != RIGHTS_OF[GrantedKind.TABLE] | Right.USAGE and (wrong := given & ~RIGHTS_OF[kind]):  # the former is ALL
@@ -121,23 +121,23 @@ class GrantChange:
         fitted._statement = msgspec.structs.replace(self._statement, kind=kind, rights=given & RIGHTS_OF[kind])
         return fitted
 
-    def _change(self, held: CatalogObject) -> tuple[Notice, ...]:
-        changed, notices = self.applied_to(held)
-        held.change(self._editor, grants=changed)
-        self._editor.excused.add(held.stored_in)
+    def _change(self, target: CatalogObject) -> tuple[Notice, ...]:
+        changed, notices = self.applied_to(target)
+        target.change(self._editor, grants=changed)
+        self._editor.excused.add(target.stored_in)
         return notices
 
-    def applied_to(self, held: Granted) -> tuple[tuple[Grant, ...], tuple[Notice, ...]]:
+    def applied_to(self, target: Granted) -> tuple[tuple[Grant, ...], tuple[Notice, ...]]:
         """Return the grants of an object, changed as far as the user may, and notices."""
-        statement, grants = self._statement, held.grants
-        wanted = [(0, statement.rights), *self._columns(held)]
-        grantor_id = self._grantor_id(held, grants, wanted)
+        statement, grants = self._statement, target.grants
+        wanted = [(0, statement.rights), *self._columns(target)]
+        grantor_id = self._grantor_id(target, grants, wanted)
         allowed = [(column_id, rights & grantable(grants, grantor_id, column_id)) for column_id, rights in wanted]
         # As in PostgreSQL, the user needs some right on the object, or some right that columns can have on each named column.
         for column_id, rights in wanted:
-            own = self._access.granted(self._owner_id(held), grants, column_id)
+            own = self._access.granted(self._owner_id(target), grants, column_id)
             if rights and not (own & COLUMN_RIGHTS if column_id else own):
-                raise InsufficientPrivilegeError(f"permission denied for {held.noun} {held.name}")
+                raise InsufficientPrivilegeError(f"permission denied for {target.noun} {target.name}")
         changed = grants
         for role_id in self._role_ids:
             if role_id == PUBLIC_ID and statement.with_option and not statement.is_revoked:
@@ -150,17 +150,17 @@ class GrantChange:
             if left != changed and not statement.cascade:
                 raise DependentObjectsError("dependent privileges exist", hint="Use CASCADE to revoke them too.")
             changed = left
-        if statement.is_revoked and grantor_id == OWNER_ID and held.owner_id in self._role_ids:
-            return changed, (Notice(f'the owner of "{held.name}" keeps all privileges on it', "01006", "WARNING"),)
-        return changed, self._shortfall(held, wanted, allowed)
+        if statement.is_revoked and grantor_id == OWNER_ID and target.owner_id in self._role_ids:
+            return changed, (Notice(f'the owner of "{target.name}" keeps all privileges on it', "01006", "WARNING"),)
+        return changed, self._shortfall(target, wanted, allowed)
 
-    def _owner_id(self, held: Granted) -> int:
+    def _owner_id(self, target: Granted) -> int:
         """Return an object's owner.  For an enum without one, that is the owner of the database."""
-        return self._place.database.owner_id if held.owner_id is None else held.owner_id
+        return self._place.database.owner_id if target.owner_id is None else target.owner_id
 
-    def _grantor_id(self, held: Granted, grants: tuple[Grant, ...], wanted: Sequence[tuple[int, Right]]) -> int:
+    def _grantor_id(self, target: Granted, grants: tuple[Grant, ...], wanted: Sequence[tuple[int, Right]]) -> int:
         """Return the role in whose name the user grants or revokes: the one that may grant most of the rights, in doubt the user's own."""
-        if self._access.owns(self._owner_id(held)):
+        if self._access.owns(self._owner_id(target)):
             return OWNER_ID
 
         def count(role_id: int) -> int:
@@ -169,21 +169,21 @@ class GrantChange:
         own = self._access.role.role_id
         return max(sorted(self._access.ids), key=lambda role_id: (count(role_id), role_id == own))
 
-    def _shortfall(self, held: Granted, wanted: Sequence[tuple[int, Right]], allowed: Sequence[tuple[int, Right]]) -> tuple[Notice, ...]:
+    def _shortfall(self, target: Granted, wanted: Sequence[tuple[int, Right]], allowed: Sequence[tuple[int, Right]]) -> tuple[Notice, ...]:
         """Return a warning if the user may not grant all that the statement names.  ALL names only what he may."""
         verb, code = ("could be revoked", "01006") if self._statement.is_revoked else ("were granted", "01007")
         if not any(rights for _, rights in allowed):
-            return (Notice(f'no privileges {verb} for "{held.name}"', code, "WARNING"),)
+            return (Notice(f'no privileges {verb} for "{target.name}"', code, "WARNING"),)
         if allowed == wanted or self._statement.rights == RIGHTS_OF[self._statement.kind]:
             return ()
-        return (Notice(f'not all privileges {verb} for "{held.name}"', code, "WARNING"),)
+        return (Notice(f'not all privileges {verb} for "{target.name}"', code, "WARNING"),)
 
-    def _columns(self, held: Granted) -> list[tuple[int, Right]]:
+    def _columns(self, target: Granted) -> list[tuple[int, Right]]:
         found: list[tuple[int, Right]] = []
         for name, rights in self._statement.column_rights:
-            column_id = held.column_id(name)
+            column_id = target.column_id(name)
             if column_id is None:
-                raise UndefinedColumnError(f'column "{name}" of relation "{held.name}" does not exist')
+                raise UndefinedColumnError(f'column "{name}" of relation "{target.name}" does not exist')
             found.append((column_id, rights))
         return found
 

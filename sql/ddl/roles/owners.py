@@ -28,7 +28,7 @@ from dsdb.sql.session.state.result import Notice
 
 
 def named_by(catalog: Catalog, role_id: int, session: Session) -> list[str]:
-    """Return what keeps a role from being dropped: the objects that it owns, has rights on or is named in, as sentences."""
+    """Describe the objects that keep a role from being dropped, because it owns them, has rights on them or is named in them."""
     found: list[str] = []
     for database in catalog.databases():
         place = Place(catalog, database, Names(catalog, database.database_id, database.name, (PUBLIC_SCHEMA,)), session)
@@ -39,7 +39,7 @@ def named_by(catalog: Catalog, role_id: int, session: Session) -> list[str]:
 
 
 def _relationship(each: CatalogObject, role_id: int) -> str | None:
-    if each.owner_id == role_id and (each.is_owned_alone or each.schema_id is not None):
+    if each.owner_id == role_id and (each.has_own_owner or each.schema_id is not None):
         return "owner of"
     if any(grant.role_id == role_id for grant in each.grants):
         return "privileges for"
@@ -57,12 +57,12 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
             raise InsufficientPrivilegeError("permission denied to reassign or drop objects of other roles")
         place = place_of(catalog, session)
         graph = ObjectGraph(place)
-        owned = [each for each in (*Database.every(place), *graph.objects) if each.owner_id in ids and each.is_owned_alone]
+        owned = [each for each in (*Database.every(place), *graph.objects) if each.owner_id in ids and each.has_own_owner]
         if statement.new_owner is not None:
             owner_id = new_owner_id(statement.new_owner, editor, session)
             await reassign_subscriptions(ids, owner_id, execution)
             for each in owned:
-                each.give(editor, owner_id)
+                each.set_owner(editor, owner_id)
             return ()
         if any(isinstance(each, Database) for each in owned):
             raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
@@ -80,7 +80,7 @@ def _revoke_all(each: CatalogObject, role_ids: set[int], editor: CatalogEditor) 
     left = supported([grant for grant in each.grants if grant.role_id not in role_ids])
     if left != each.grants:
         each.change(editor, grants=left)
-    each.forget_roles(editor, role_ids)
+    each.remove_roles(editor, role_ids)
     editor.excused.add(each.stored_in)
 
 

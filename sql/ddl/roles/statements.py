@@ -85,7 +85,7 @@ def plan_role(statement: RoleStatement | RightsStatement) -> DdlPlan:
             assert_never(statement)
 
 
-def _planned(tag: str, edit: Callable[["_RoleChange"], Sequence[Notice]]) -> DdlPlan:
+def _planned(tag: str, apply: Callable[["_RoleChange"], Sequence[Notice]]) -> DdlPlan:
     async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         change = _RoleChange(editor, execution.session, await editor.new_id() if tag == "CREATE ROLE" else ROOT_ID)
         if tag in ("CREATE ROLE", "ALTER ROLE"):
@@ -94,7 +94,7 @@ def _planned(tag: str, edit: Callable[["_RoleChange"], Sequence[Notice]]) -> Ddl
         if tag == "DROP ROLE":
             change.schedules = await backup_schedules(execution.services.begin())
             change.subscriptions = await present_subscriptions(execution)
-        return tuple(edit(change))
+        return tuple(apply(change))
 
     return DdlPlan(tag, edit)
 

@@ -1,6 +1,6 @@
 """Statements that give a new database the owners and rights of another one, for SHOW CREATE DATABASE.
 
-Not here: roles, which belong to the cluster.
+Not here: the roles themselves, which belong to the cluster.
 """
 
 from collections.abc import Iterator, Sequence
@@ -18,14 +18,14 @@ from dsdb.sql.text.names import quoted_name
 def rights_texts(each: CatalogObject) -> Iterator[tuple[str | None, str]]:
     """Yield the statements that give a new object the owner and grants of one, each with the role that it names, None for PUBLIC."""
     catalog = each.place.catalog
-    if each.is_owned_alone and each.owner_id != ROOT_ID:
+    if each.has_own_owner and each.owner_id != ROOT_ID:
         owner = grantee_name(each.owner_id or ROOT_ID, catalog)
-        yield owner, f"ALTER {each.written()} OWNER TO {quoted_name(owner or '')}"
+        yield owner, f"ALTER {each.sql_name()} OWNER TO {quoted_name(owner or '')}"
     if each.grants != each.FIRST_GRANTS:
-        named = each.written(for_grant=True)
+        named = each.sql_name(for_grant=True)
         if each.FIRST_GRANTS:
             yield None, f"REVOKE ALL ON {named} FROM PUBLIC"
-        columns = {column.column_id: column.name for column in each.held.columns} if isinstance(each, Table) else {}
+        columns = {column.column_id: column.name for column in each.desc.columns} if isinstance(each, Table) else {}
         yield from grant_texts(named, each.grants, catalog, columns)
 
 

@@ -68,29 +68,29 @@ class Routine(MemberObject[RoutineDescriptor]):
     @property
     def is_visible(self) -> bool:
         """Whether its signature finds it without a schema."""
-        return self.held in self.place.names.routines((self.name,))
+        return self.desc in self.place.names.routines((self.name,))
 
     @property
     def description(self) -> str:
         """Its signature.  PostgreSQL calls procedures functions here."""
-        return f"function {routine_name(self.held, self.place.names)}"
+        return f"function {routine_name(self.desc, self.place.names)}"
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return its kind and signature."""
-        name = routine_name(self.held, self.place.names)
-        if self.held.aggregate is None:
+        name = routine_name(self.desc, self.place.names)
+        if self.desc.aggregate is None:
             return f"{self.noun.upper()} {name}"
-        return f"FUNCTION {name}" if for_grant else f"AGGREGATE {name if self.held.arguments else name.removesuffix(')') + '*)'}"
+        return f"FUNCTION {name}" if for_grant else f"AGGREGATE {name if self.desc.arguments else name.removesuffix(')') + '*)'}"
 
     def definition(self) -> str:
         """Return CREATE FUNCTION, CREATE PROCEDURE or CREATE AGGREGATE."""
-        held, display = self.held, Display(self.place.names, Style.POSTGRES, session=self.place.session)
-        return create_routine_text(held, display, is_for_dump=True) if held.aggregate is None else create_aggregate_text(held, display)
+        desc, display = self.desc, Display(self.place.names, Style.POSTGRES, session=self.place.session)
+        return create_routine_text(desc, display, is_for_dump=True) if desc.aggregate is None else create_aggregate_text(desc, display)
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it."""
-        if any(map(self.held.clashes_with, editor.catalog.routines(self.held.database_id, schema_id or 0, name))):
-            types = ", ".join([str(argument.type) for argument in self.held.inputs])
+        if any(map(self.desc.clashes_with, editor.catalog.routines(self.desc.database_id, schema_id or 0, name))):
+            types = ", ".join([str(argument.type) for argument in self.desc.inputs])
             raise DuplicateFunctionError(f'function {name}({types}) already exists in schema "{self.place.schema_name(schema_id or 0)}"')
         self.change(editor, name=name, schema_id=schema_id)
 

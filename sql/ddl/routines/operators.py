@@ -45,19 +45,19 @@ class Operator(MemberObject[OperatorDescriptor]):
     @property
     def is_visible(self) -> bool:
         """Whether its signature finds it without a schema."""
-        return is_visible(self.held, self.place.names)
+        return is_visible(self.desc, self.place.names)
 
     def named(self, *, is_qualified: bool) -> str:
         """Return its signature, which has a schema if the names of its place need one."""
-        return operator_signature(self.held, self.place.names)
+        return operator_signature(self.desc, self.place.names)
 
     def definition(self) -> str | None:
         """Return CREATE OPERATOR; None for a shell."""
-        return None if self.held.function is None else create_operator_text(self.held, self.place.names)
+        return None if self.desc.function is None else create_operator_text(self.desc, self.place.names)
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Move it to another schema."""
-        if any(map(self.held.clashes_with, editor.catalog.members_named(schema_id or self.held.database_id, name))):
+        if any(map(self.desc.clashes_with, editor.catalog.members_named(schema_id or self.desc.database_id, name))):
             raise DuplicateFunctionError(f'operator {name} already exists in schema "{self.place.schema_name(schema_id or 0)}"')
         self.change(editor, schema_id=schema_id)
 
@@ -66,7 +66,7 @@ class Operator(MemberObject[OperatorDescriptor]):
         super().remove(editor)
         own = OperatorReference(operator_id=self.object_id)
         for other in self.every(self.place):
-            if links := [link for link in LINKS if getattr(other.held, link) == own]:
+            if links := [link for link in LINKS if getattr(other.desc, link) == own]:
                 other.change(editor, **dict.fromkeys(links))
                 editor.excused.add(other.stored_in)
 

@@ -6,7 +6,7 @@ Actions run in PostgreSQL's order: first those that remove something, then types
 
     in steps (`dsdb.sql.catalog.transition`)    other statements go on; the default outside a block
     in one transaction                          in a block, and if steps would be wrong or could not be undone;
-                                                outside a block, a job runs it if it has work on rows (`online.whole_change`)
+                                                outside a block, a job runs it if it has work on rows (`online.statement_job`)
 
 Not here: binding the definitions of columns and constraints (`dsdb.sql.bind.definitions`), and backfills (`online`).
 """
@@ -41,14 +41,14 @@ from dsdb.sql.ddl.tables.columns import (
 )
 from dsdb.sql.ddl.tables.constraints import add_constraints, add_index_constraint, alter_constraint, drop_constraint, validate_constraint
 from dsdb.sql.ddl.tables.dependents import keep_listed
-from dsdb.sql.ddl.tables.online.chunks import BlockParts
+from dsdb.sql.ddl.tables.online.chunks import BlockChunks
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.ddl.tables.policies import set_row_security
 from dsdb.sql.ddl.tables.renames import rename, set_owner, set_schema
 from dsdb.sql.ddl.tables.rewrite import rewrite_table, with_new_indexes
 from dsdb.sql.ddl.tables.storage import cluster_on, set_column_storage, set_logged, set_parameters, set_replica_identity, set_statistics
-from dsdb.sql.ddl.tables.table_change import TableChange, TableChangePlan, has_rows, is_whole
+from dsdb.sql.ddl.tables.table_change import TableChange, TableChangePlan, has_rows, needs_statement_job
 from dsdb.sql.ddl.tables.triggers import set_firing
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, UndefinedTableError
 from dsdb.sql.parse.schema.alter_actions import (
@@ -142,7 +142,7 @@ class AlterTablePlan:
             child = execution.catalog.table_by_id(table_id)
             assert child is not None, "it refers to the altered table"
             if await has_rows(child, execution):
-                await TableWork(child, binder, execution.services, BlockParts(execution)).do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))
+                await TableWork(child, binder, execution.services, BlockChunks(execution)).do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))
         return Result(tag, notices=tuple(alteration.notices))
 
     async def _edit(self, execution: Execution, editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
@@ -160,8 +160,8 @@ class AlterTablePlan:
         if not execution.is_in_block:
             return change_outside_block(alteration)
         if is_rewritten_in_block(alteration):
-            # Like an online change, one at once keeps the rows where they are if it can, for changefeeds and reads of the past.
-            if execution.exclusion is not None and not is_whole(change := change_outside_block(alteration), alteration.binder):
+            # Like an online change, one at once (rule 55) avoids a rewrite if it can, for changefeeds and reads of the past.
+            if execution.exclusion is not None and not needs_statement_job(change := change_outside_block(alteration), alteration.binder):
                 return change
             raise _RewriteError(alteration)
         return TableChange(table, alteration.table, tuple(alteration.notices), reduced=alteration.reduced)

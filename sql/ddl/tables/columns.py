@@ -72,7 +72,7 @@ async def add_column(action: AddColumn, alteration: Alteration) -> list[Constrai
 
 
 def add_inherited_column(column: ColumnDescriptor, alteration: Alteration) -> None:
-    """Give a partition a column that its parent has got."""
+    """Give a partition a column that its parent has just added."""
     free_hidden_name(alteration, column.name)
     table = alteration.table
     new = _replace(inherited_column(column), column_id=table.next_column_id)

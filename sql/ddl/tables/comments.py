@@ -1,6 +1,6 @@
 """COMMENT ON tables, views, columns, indexes and constraints.
 
-Not here: comments on other objects (`objects.kind_plans`).
+Not here: comments on other objects (`dsdb.sql.ddl.generic`).
 """
 
 import msgspec

@@ -27,8 +27,8 @@ def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], w
     """
     table = alteration.table
     targets = {(table.table_id, index.name) for index in dropped}
-    routines = [each for each in Routine.every(alteration.graph().place) if alteration.editor.current(each.held)]
-    _drop_dependents(alteration, [each for each in routines if targets.intersection(conflict_targets(each.held))], what, cascade=cascade)
+    routines = [each for each in Routine.every(alteration.graph().place) if alteration.editor.current(each.desc)]
+    _drop_dependents(alteration, [each for each in routines if targets.intersection(conflict_targets(each.desc))], what, cascade=cascade)
     left = [_key_of(index) for index in (table.primary, *table.indexes) if index not in dropped and index.unique]
     lost = [columns for index in dropped if index.unique and (columns := _key_of(index)) not in left]
     users = [(child, key) for child in alteration.children() for key in child.foreign_keys if _uses(key, table, lost)]
@@ -116,7 +116,7 @@ def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> 
         keyless = _replace(first, columns=(*first.columns, hidden), primary=alteration.table.primary)
         binder = alteration.binder.for_catalog(catalog.changed({("table", first.table_id): (first, keyless)}))
         binder.context.access = None
-        _drop_dependents(alteration, [view for view in views if _is_ungrouped(view.held, binder)], what, cascade=cascade)
+        _drop_dependents(alteration, [view for view in views if _is_ungrouped(view.desc, binder)], what, cascade=cascade)
 
 
 def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:

@@ -36,7 +36,17 @@ from dsdb.sql.catalog.rights import Access, kind_of_owned
 from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.catalog.search_path import refuse_system
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
-from dsdb.sql.ddl.core.objects import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject, Need, Place, RelationObject, need_of
+from dsdb.sql.ddl.core.objects import (
+    AUTOMATIC,
+    INTERNAL,
+    NORMAL,
+    Address,
+    CatalogObject,
+    Dependency,
+    Place,
+    RelationObject,
+    type_dependency,
+)
 from dsdb.sql.ddl.core.partition_rules import note_partitions, refuse_key_column
 from dsdb.sql.ddl.sequences import SequenceObject
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlError, UndefinedObjectError
@@ -66,38 +76,38 @@ class Table(RelationObject[TableDescriptor]):
         found = place.names.find_table(name.parts)
         return cls(place, found) if found is not None and kind_of_owned(found) == name.kind.lower() else None
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return its kind and name.  GRANT calls views tables."""
-        return f"TABLE {self.named(is_qualified=bool(self.schema_id))}" if for_grant else super().written()
+        return f"TABLE {self.named(is_qualified=bool(self.schema_id))}" if for_grant else super().sql_name()
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its schema, its parent, and what its partition key calls.  A view cannot lose a column, so it needs their types."""
         yield from super().needs()
-        if self.held.partition_of is not None:
-            yield Need(self.held.partition_of.parent_id, AUTOMATIC)
-        for each in () if self.held.partition_key is None else self.held.partition_key.expressions:
-            yield from map(Need, sorted(ids_in(each.text)))
-        if self.held.query is not None:
-            yield from map(need_of, named_types_of(self.held.columns))
+        if self.desc.partition_of is not None:
+            yield Dependency(self.desc.partition_of.parent_id, AUTOMATIC)
+        for each in () if self.desc.partition_key is None else self.desc.partition_key.expressions:
+            yield from map(Dependency, sorted(ids_in(each.text)))
+        if self.desc.query is not None:
+            yield from map(type_dependency, named_types_of(self.desc.columns))
 
     def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield the foreign keys that refer to the rows of a partition through its parents."""
         yield from super().unlisted_dependents(objects)
-        above = {each.table_id for each in self.place.catalog.ancestors(self.object_id)} if self.held.referenced_by else ()
+        above = {each.table_id for each in self.place.catalog.ancestors(self.object_id)} if self.desc.referenced_by else ()
         for each in objects if above else ():
             if isinstance(key := getattr(each, "held", None), ForeignKeyDescriptor) and key.parent_id in above:
                 yield each
 
     def column_id(self, name: str) -> int | None:
         """Return the id of a visible column."""
-        column = self.held.column(name)
+        column = self.desc.column(name)
         return None if column is None or column.hidden else column.column_id
 
-    def give(self, editor: CatalogEditor, owner_id: int) -> None:
+    def set_owner(self, editor: CatalogEditor, owner_id: int) -> None:
         """Change its owner, and that of the sequences of its columns."""
-        super().give(editor, owner_id)
+        super().set_owner(editor, owner_id)
         for sequence in editor.catalog.owned_sequences(self.object_id):
-            SequenceObject(self.place, sequence).give(editor, owner_id)
+            SequenceObject(self.place, sequence).set_owner(editor, owner_id)
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it, also from the lists of its parents.  These also list a table whose ADD FOREIGN KEY has failed."""
@@ -118,25 +128,25 @@ def tables_of(place: Place) -> list[TableDescriptor]:
     return [each for each in users_own(catalog, number, catalog.relations(number)) if isinstance(each, TableDescriptor)]
 
 
-def relation_object(place: Place, held: TableDescriptor | SequenceDescriptor) -> Table | SequenceObject:
+def relation_object(place: Place, desc: TableDescriptor | SequenceDescriptor) -> Table | SequenceObject:
     """Return the object of a descriptor."""
-    return Table(place, held) if isinstance(held, TableDescriptor) else SequenceObject(place, held)
+    return Table(place, desc) if isinstance(desc, TableDescriptor) else SequenceObject(place, desc)
 
 
 class TablePart(CatalogObject, Generic[_PartT]):
-    """An object that is stored, as `held`, in the descriptor of its table or view."""
+    """An object that is stored, as `desc`, in the descriptor of its table or view."""
 
     FIELD: ClassVar[str]
     """The field of the table's descriptor that lists the kind."""
 
-    def __init__(self, place: Place, table: TableDescriptor, held: _PartT) -> None:
-        self.place, self.table, self.held, self.stored_in = place, table, held, ("table", table.table_id)
-        self.name, self.comment = getattr(held, "name", ""), getattr(held, "comment", None)
+    def __init__(self, place: Place, table: TableDescriptor, desc: _PartT) -> None:
+        self.place, self.table, self.desc, self.stored_in = place, table, desc, ("table", table.table_id)
+        self.name, self.comment = getattr(desc, "name", ""), getattr(desc, "comment", None)
 
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List those of all tables."""
-        return [cls(place, table, held) for table in tables_of(place) for held in cls.parts_of(table)]
+        return [cls(place, table, desc) for table in tables_of(place) for desc in cls.parts_of(table)]
 
     @classmethod
     def parts_of(cls, table: TableDescriptor) -> Iterable[_PartT]:
@@ -154,9 +164,9 @@ class TablePart(CatalogObject, Generic[_PartT]):
         """Its kind and name, and those of its table."""
         return f"{self.noun} {quoted_name(self.name)} on {Table(self.place, self.table).description}"
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return its kind and name, and that of its table."""
-        return f"{super().written()} ON {Table(self.place, self.table).named(is_qualified=bool(self.table.schema_id))}"
+        return f"{super().sql_name()} ON {Table(self.place, self.table).named(is_qualified=bool(self.table.schema_id))}"
 
     def texts(self) -> list[tuple[Use, str | None]]:
         """Return its stored texts."""
@@ -164,7 +174,7 @@ class TablePart(CatalogObject, Generic[_PartT]):
 
     def stored_texts(self) -> list[StoredText]:
         """Return the stored texts that it has."""
-        holder: Any = self.held
+        holder: Any = self.desc
         return [StoredText(use, text, holder) for use, text in self.texts() if text is not None]
 
     @property
@@ -172,20 +182,20 @@ class TablePart(CatalogObject, Generic[_PartT]):
         """The tables that its queries read."""
         return ()
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its table, and all that its texts name."""
-        yield Need(self.table.table_id, AUTOMATIC)
-        yield from (Need(reference.table_id) for reference in self.references)
-        yield from (Need(number) for _, text in self.texts() if text is not None for number in sorted(ids_in(text)))
+        yield Dependency(self.table.table_id, AUTOMATIC)
+        yield from (Dependency(reference.table_id) for reference in self.references)
+        yield from (Dependency(number) for _, text in self.texts() if text is not None for number in sorted(ids_in(text)))
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield the columns that its queries read."""
-        return (Need(each.table_id, NORMAL, column_id) for each in self.references for column_id, _ in each.columns)
+        return (Dependency(each.table_id, NORMAL, column_id) for each in self.references for column_id, _ in each.columns)
 
-    def _own_columns(self, strength: str, column_ids: Iterable[int] = (), texts: Iterable[str | None] = ()) -> Iterator[Need]:
+    def _own_columns(self, deptype: str, column_ids: Iterable[int] = (), texts: Iterable[str | None] = ()) -> Iterator[Dependency]:
         names = {name for text in texts if text is not None for name in columns_in(text)}
         ids = [*column_ids, *[column.column_id for column in self.table.columns if column.name in names]]
-        return (Need(self.table.table_id, strength, column_id) for column_id in ids)
+        return (Dependency(self.table.table_id, deptype, column_id) for column_id in ids)
 
     def check_owner(self, access: Access) -> None:
         """Check that the user owns its table."""
@@ -230,21 +240,21 @@ class Column(TablePart[ColumnDescriptor]):
     @property
     def address(self) -> Address | None:
         """Its table and number."""
-        return column_address(self.table, self.held.column_id)
+        return column_address(self.table, self.desc.column_id)
 
     @property
     def description(self) -> str:
         """Its name, and that of its table."""
         return f"column {quoted_name(self.name)} of {Table(self.place, self.table).description}"
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its table, its type and its collation."""
-        collations = map(Need, collation_ids_of(self.held.type.item_collation))
-        return iter((Need(self.table.table_id, INTERNAL), need_of(self.held.type), *collations))
+        collations = map(Dependency, collation_ids_of(self.desc.type.item_collation))
+        return iter((Dependency(self.table.table_id, INTERNAL), type_dependency(self.desc.type), *collations))
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it from its table.  Raises FeatureNotSupportedError for one of the primary key, by which the rows are stored."""
-        is_in_key = any(part.column_id == self.held.column_id for part in self.table.primary.columns)
+        is_in_key = any(part.column_id == self.desc.column_id for part in self.table.primary.columns)
         if editor.current(self.table) is not None:
             refuse_key_column(self.table, self.name, editor.catalog, "drop")
         if is_in_key and editor.current(self.table) is not None:
@@ -257,7 +267,7 @@ class Column(TablePart[ColumnDescriptor]):
 
 
 class Default(TablePart[ColumnDescriptor]):
-    """What gives a column its values: a DEFAULT, a sequence, or the expression of a generated column."""
+    """The source of a column's values: a DEFAULT, a sequence, or the expression of a generated column."""
 
     FIELD = "columns"
 
@@ -269,34 +279,34 @@ class Default(TablePart[ColumnDescriptor]):
     @property
     def address(self) -> Address | None:
         """Its row of pg_attrdef.  An identity has none."""
-        column, identity = column_address(self.table, self.held.column_id), self.held.identity
+        column, identity = column_address(self.table, self.desc.column_id), self.desc.identity
         is_shown = identity is None or identity.is_default
         return Address("pg_attrdef", default_oid(self.table, column.column)) if column is not None and is_shown else None
 
     @property
     def description(self) -> str:
         """The column that has it."""
-        return f"default value for {Column(self.place, self.table, self.held).description}"
+        return f"default value for {Column(self.place, self.table, self.desc).description}"
 
     @property
-    def whole(self) -> CatalogObject | None:
-        """A computed column cannot do without it."""
-        return Column(self.place, self.table, self.held) if self.held.generated or self.held.conversion else None
+    def part_of(self) -> CatalogObject | None:
+        """The column, if the expression computes it."""
+        return Column(self.place, self.table, self.desc) if self.desc.generated or self.desc.conversion else None
 
     def texts(self) -> list[tuple[Use, str | None]]:
         """Return its expression."""
-        return [(Use.DEFAULT, self.held.default), (Use.GENERATED, self.held.generated), (Use.CONVERSION, self.held.conversion)]
+        return [(Use.DEFAULT, self.desc.default), (Use.GENERATED, self.desc.generated), (Use.CONVERSION, self.desc.conversion)]
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its sequence too."""
         yield from super().needs()
-        if self.held.identity is not None:
-            yield Need(self.held.identity.sequence_id)
+        if self.desc.identity is not None:
+            yield Dependency(self.desc.identity.sequence_id)
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield its column, and those from which that is generated."""
-        yield from self._own_columns(AUTOMATIC if self.held.generated is None else INTERNAL, [self.held.column_id])
-        yield from self._own_columns(NORMAL, texts=[self.held.generated])
+        yield from self._own_columns(AUTOMATIC if self.desc.generated is None else INTERNAL, [self.desc.column_id])
+        yield from self._own_columns(NORMAL, texts=[self.desc.generated])
 
     def remove(self, editor: CatalogEditor) -> None:
         """Leave the column without a default."""
@@ -312,8 +322,8 @@ class _Constraint(TablePart[_ConstraintT]):
     @property
     def address(self) -> Address | None:
         """Its row of pg_constraint."""
-        oid = next(oid for oid, each in row_constraint_oids(self.table) if each is self.held)
-        return None if isinstance(self.held, CheckDescriptor) and self.held.not_null is not None else Address("pg_constraint", oid)
+        oid = next(oid for oid, each in row_constraint_oids(self.table) if each is self.desc)
+        return None if isinstance(self.desc, CheckDescriptor) and self.desc.not_null is not None else Address("pg_constraint", oid)
 
 
 class Check(_Constraint[CheckDescriptor]):
@@ -323,12 +333,12 @@ class Check(_Constraint[CheckDescriptor]):
 
     def texts(self) -> list[tuple[Use, str | None]]:
         """Return its condition."""
-        return [(Use.CHECK, self.held.expression)]
+        return [(Use.CHECK, self.desc.expression)]
 
-    def needed_columns(self) -> Iterator[Need]:
-        """Yield its columns, with both strengths as in PostgreSQL."""
-        for need in self._own_columns(AUTOMATIC, texts=[self.held.expression]):
-            yield from (need, need._replace(strength=NORMAL))
+    def needed_columns(self) -> Iterator[Dependency]:
+        """Yield its columns, with both types of dependency as in PostgreSQL."""
+        for need in self._own_columns(AUTOMATIC, texts=[self.desc.expression]):
+            yield from (need, need._replace(deptype=NORMAL))
 
 
 class ForeignKey(_Constraint[ForeignKeyDescriptor]):
@@ -336,14 +346,14 @@ class ForeignKey(_Constraint[ForeignKeyDescriptor]):
 
     FIELD = "foreign_keys"
 
-    def needs(self) -> Iterator[Need]:
-        """Yield its table and the parent.  The key of a partitioned table speaks for its copies."""
-        return iter((*super().needs(), Need(self.held.parent_id, AUTOMATIC if self.held.parent_key else NORMAL)))
+    def needs(self) -> Iterator[Dependency]:
+        """Yield its table and the parent.  A partition's copy of a key needs no CASCADE of its own."""
+        return iter((*super().needs(), Dependency(self.desc.parent_id, AUTOMATIC if self.desc.parent_key else NORMAL)))
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield its columns in both tables."""
-        yield from self._own_columns(AUTOMATIC, self.held.columns)
-        yield from (Need(self.held.parent_id, NORMAL, column_id) for column_id in self.held.parent_columns)
+        yield from self._own_columns(AUTOMATIC, self.desc.columns)
+        yield from (Dependency(self.desc.parent_id, NORMAL, column_id) for column_id in self.desc.parent_columns)
 
 
 class Index(TablePart[IndexDescriptor]):
@@ -359,9 +369,9 @@ class Index(TablePart[IndexDescriptor]):
     @property
     def address(self) -> Address | None:
         """Its row of pg_constraint or pg_class."""
-        is_constraint = self.held is self.table.primary or self.held.is_constraint
-        is_shown = self.held.state is IndexState.PUBLIC
-        return Address("pg_constraint" if is_constraint else "pg_class", index_oid(self.table, self.held)) if is_shown else None
+        is_constraint = self.desc is self.table.primary or self.desc.is_constraint
+        is_shown = self.desc.state is IndexState.PUBLIC
+        return Address("pg_constraint" if is_constraint else "pg_class", index_oid(self.table, self.desc)) if is_shown else None
 
     @property
     def description(self) -> str:
@@ -370,11 +380,11 @@ class Index(TablePart[IndexDescriptor]):
 
     def texts(self) -> list[tuple[Use, str | None]]:
         """Return its expressions and its predicate."""
-        return [*[(Use.INDEX_KEY, key.text) for key in self.held.expressions], (Use.INDEX_PREDICATE, self.held.predicate)]
+        return [*[(Use.INDEX_KEY, key.text) for key in self.desc.expressions], (Use.INDEX_PREDICATE, self.desc.predicate)]
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield its columns."""
-        column_ids = [*[part.column_id for part in self.held.columns], *self.held.stored]
+        column_ids = [*[part.column_id for part in self.desc.columns], *self.desc.stored]
         return self._own_columns(AUTOMATIC, column_ids, [text for _, text in self.texts()])
 
 
@@ -392,7 +402,7 @@ class ViewQuery(TablePart[TableDescriptor]):
         return Address("pg_rewrite", rule_oid(self.table))
 
     @property
-    def whole(self) -> CatalogObject:
+    def part_of(self) -> CatalogObject:
         """The view."""
         return Table(self.place, self.table)
 
@@ -405,8 +415,8 @@ class ViewQuery(TablePart[TableDescriptor]):
         """Return the query."""
         return [(Use.QUERY, self.table.query)]
 
-    def needs(self) -> Iterator[Need]:
-        """Yield what it names.  The view itself is its `whole`."""
+    def needs(self) -> Iterator[Dependency]:
+        """Yield what it names.  The view itself is its `part_of`."""
         return (need for need in super().needs() if need.object_id != self.table.table_id)
 
 
@@ -414,7 +424,7 @@ class NamedPart(TablePart[_NamedT]):
     """A part with a name of its own within its table, which lists these by name."""
 
     TABLE_NOUN = "table"
-    """What PostgreSQL calls the table if a name is taken."""
+    """PostgreSQL's word for the table in the error about a duplicate name."""
 
     @classmethod
     def find(cls, name: ObjectName, place: Place) -> Self | None:
@@ -460,11 +470,11 @@ class Ttl(TablePart[RowTtl]):
 
     def texts(self) -> list[tuple[Use, str | None]]:
         """Return its expression."""
-        return [(Use.TTL, self.held.expression)]
+        return [(Use.TTL, self.desc.expression)]
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield the columns in its expression."""
-        return self._own_columns(NORMAL, texts=[self.held.expression])
+        return self._own_columns(NORMAL, texts=[self.desc.expression])
 
     def remove(self, editor: CatalogEditor) -> None:
         """Leave the table without it."""

@@ -1,4 +1,4 @@
-"""Lets the partitions of a table follow a statement that has changed it.
+"""Propagates the change of a partitioned table to its partitions, in the same transaction (rule 57).
 
     the statement, on the partitioned table ▸ each partition: the actions on columns, then the inherited parts ▸ each: foreign keys
 

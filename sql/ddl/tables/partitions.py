@@ -43,7 +43,7 @@ from dsdb.sql.ddl.core.partition_rules import note_partitions
 from dsdb.sql.ddl.core.plan import draft_editor, edit_draft, need_block
 from dsdb.sql.ddl.tables.create import new_table
 from dsdb.sql.ddl.tables.indexes import named_index
-from dsdb.sql.ddl.tables.online.chunks import BlockParts
+from dsdb.sql.ddl.tables.online.chunks import BlockChunks
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.partition_changes import PartitionChanges
 from dsdb.sql.ddl.tables.table_change import has_rows
@@ -145,7 +145,7 @@ async def _validate(table_id: int, binder: StatementBinder, execution: Execution
         if leaf.partition_key is None and await has_rows(leaf, execution):
             bounds = bind_bounds(Target(leaf, binder.database.name), binder)
             assert bounds is not None, leaf.name
-            work = TableWork(leaf, binder, execution.services, BlockParts(execution))
+            work = TableWork(leaf, binder, execution.services, BlockChunks(execution))
             await work.check_rows(partial(_check_row, bounds, leaf, message), sorted(bounds.positions))
     return True
 
@@ -235,7 +235,7 @@ class AlterPartitionsPlan:
         """Check a foreign key to the parent without the rows of a partition.  Raises ForeignKeyViolationError."""
         await execution.check_and_release_catalog()
         self.is_writing = True
-        work = TableWork(child, binder.for_catalog(execution.catalog), execution.services, BlockParts(execution))
+        work = TableWork(child, binder.for_catalog(execution.catalog), execution.services, BlockChunks(execution))
         try:
             if await has_rows(child, execution):
                 await work.do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))

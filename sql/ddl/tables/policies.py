@@ -31,7 +31,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.ddl.core.checks import role_id_of
-from dsdb.sql.ddl.core.objects import NORMAL, Address, Need
+from dsdb.sql.ddl.core.objects import NORMAL, Address, Dependency
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.objects import NamedPart
@@ -64,31 +64,31 @@ class Policy(NamedPart[PolicyDescriptor]):
     @property
     def address(self) -> Address:
         """Its row of pg_policy."""
-        return Address("pg_policy", policy_oid(self.table, self.held))
+        return Address("pg_policy", policy_oid(self.table, self.desc))
 
     @property
     def references(self) -> tuple[ViewReference, ...]:
         """The tables in its sub-queries."""
-        return self.held.references
+        return self.desc.references
 
     def texts(self) -> list[tuple[Use, str | None]]:
         """Return its conditions."""
-        return [(Use.POLICY, self.held.using), (Use.POLICY, self.held.check)]
+        return [(Use.POLICY, self.desc.using), (Use.POLICY, self.desc.check)]
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield the columns of its own table, and those in its sub-queries."""
-        return iter((*self._own_columns(NORMAL, dict(self.held.columns)), *super().needed_columns()))
+        return iter((*self._own_columns(NORMAL, dict(self.desc.columns)), *super().needed_columns()))
 
     def named_roles(self) -> tuple[int, ...]:
         """Return the roles that it is for."""
-        return self.held.role_ids
+        return self.desc.role_ids
 
-    def forget_roles(self, editor: CatalogEditor, role_ids: set[int]) -> None:
+    def remove_roles(self, editor: CatalogEditor, role_ids: set[int]) -> None:
         """Remove roles from it.  A policy for nobody else is dropped."""
-        left = tuple([role_id for role_id in self.held.role_ids if role_id not in role_ids])
+        left = tuple([role_id for role_id in self.desc.role_ids if role_id not in role_ids])
         if not left:
             self.remove(editor)
-        elif left != self.held.role_ids:
+        elif left != self.desc.role_ids:
             self.change(editor, role_ids=left)
 
 

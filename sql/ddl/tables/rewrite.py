@@ -1,9 +1,9 @@
-"""Rewrites a table: copies its rows into new indexes, for changes that older rows cannot bear, such as other types or another primary key.
+"""Rewrites a table: copies its rows into new indexes, if the old ones do not fit a change, such as another type or primary key.
 
     old rows ─▶ SELECT with the new values ─▶ NOT NULL, CHECK ─▶ rows and entries of new indexes      the old indexes become garbage
 
 It happens within one transaction, and its COMMIT fences the table (`catalog.leases`).  Outside a block, a job runs that
-transaction (`ddl.whole_change`).
+transaction (`online.statement_job`).
 
 Invariants:
 - The new version has no index of the old one, and no older layouts.

@@ -1,4 +1,4 @@
-"""Lets the catalogue follow a change of the fields of a composite type, or of the columns of a table whose row type others use.
+"""Propagates a change of the fields of a composite type, or of the columns of a table whose row type others use.
 
     change                       if a table stores values of the type
     a field is added, renamed    the table's copy of the type is renewed; its rows stay, and have NULL in a new field
@@ -57,8 +57,8 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
     return any(_may_take(text, name) for name in lost for text in texts)
 
 
-def _takes_fields(held: RelationDescriptor) -> list[bool]:
-    texts = texts_of(held) if isinstance(held, TableDescriptor) else ()
+def _takes_fields(desc: RelationDescriptor) -> list[bool]:
+    texts = texts_of(desc) if isinstance(desc, TableDescriptor) else ()
     return [True for stored in texts if re.search(_FIELD_OF, stored.text)]
 
 
@@ -135,15 +135,15 @@ def _check_users(type_id: int, lost: Sequence[str], what: str, binder: Statement
         if isinstance(domain, DomainDescriptor):
             _check_domain(domain, what, binder)
     users: list[TableDescriptor | Member] = [*members, *_possible_users(type_id, binder)]
-    for held in users:
-        for text, bind in bindings(held, binder):
+    for desc in users:
+        for text, bind in bindings(desc, binder):
             try:
-                if isinstance(held, TableDescriptor) or any(may_name(text, name) for name in lost):
+                if isinstance(desc, TableDescriptor) or any(may_name(text, name) for name in lost):
                     bind()
             except SqlError as error:
                 hint = "Drop the view, default, constraint or index first, and create it again afterwards."
-                hint = hint if isinstance(held, TableDescriptor) else "Drop it first, and create it again afterwards."
-                raise DependentObjectsError(f'{what} because "{held.name}" depends on it', detail=error.message, hint=hint) from None
+                hint = hint if isinstance(desc, TableDescriptor) else "Drop it first, and create it again afterwards."
+                raise DependentObjectsError(f'{what} because "{desc.name}" depends on it', detail=error.message, hint=hint) from None
 
 
 def _check_domain(domain: DomainDescriptor, what: str, binder: StatementBinder) -> None:

@@ -1,6 +1,6 @@
 """Actions of ALTER TABLE and ALTER INDEX that tune PostgreSQL's storage.  They are checked and kept, and have no effect.
 
-Only the parameter `audit` (`execute.audited`) and those of a row TTL have one.
+Only the parameter `audit` and those of a row TTL have one.
 """
 
 from collections.abc import Callable, Sequence

@@ -3,7 +3,7 @@
     edit(catalogue) ─▶ old and new version of the table ─┬─ in a block:  the draft gets the new version, the work is done in the transaction
                                                          ├─ at once:     the same, in a block of its own, if the table is small and idle
                                                          └─ else:        online, in steps that other statements survive (`transition`)
-                                                                         or whole, by a job (`whole_change`)
+                                                                         or in one transaction of a job (`statement_job`)
 
 Invariants:
 - The statement returns when every node uses the new version, and all its work is done.
@@ -30,10 +30,10 @@ from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft, check_locked, commit_change
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
 from dsdb.sql.ddl.core.plan import BusyTableError, deadline_of, draft_editor, edit_idle, wait_for_change, wait_idle
-from dsdb.sql.ddl.tables.online.chunks import BlockParts
-from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change, begin_whole_change, is_cancelled
+from dsdb.sql.ddl.tables.online.chunks import BlockChunks
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change, begin_statement_job, is_cancelled
+from dsdb.sql.ddl.tables.online.statement_job import statement_of
 from dsdb.sql.ddl.tables.online.table_work import TableWork
-from dsdb.sql.ddl.tables.online.whole_change import statement_of
 from dsdb.sql.ddl.tables.row_types import follow_table_change, is_row_type_used
 from dsdb.sql.errors import NotNullViolationError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import SpanScan
@@ -43,7 +43,7 @@ from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import rows_of
 
 SMALL_ROWS_MAX = 1_000
-"""Rows of a table on which a change at once may work.  Their entries fit into one commit, for which the table's writers wait."""
+"""Rows of a table on which a change at once (rule 55) may work.  Their entries fit into one commit, for which the table's writers wait."""
 
 
 class TableChange(msgspec.Struct, frozen=True):
@@ -112,7 +112,7 @@ class TableChangePlan:
             await execution.check_and_release_catalog()
             self.is_writing = True
             for table, work in works if await has_rows(change.old, execution) else ():
-                await TableWork(table, binder, execution.services, BlockParts(execution)).do(work)
+                await TableWork(table, binder, execution.services, BlockChunks(execution)).do(work)
         return Result(self._tag, notices=change.notices)
 
     async def _run_online(self, execution: Execution) -> Result:
@@ -130,11 +130,11 @@ class TableChangePlan:
             if isinstance(change, TableChange) and (change.altered or change.new) != change.old:
                 check_partition_change(change.old, change.altered or change.new, editor)
                 await check_locked({**editor.changes, key_of(change.old): (change.old, change.altered or change.new)}, execution)
-            if isinstance(change, TableChange) and is_whole(change, self._binder.for_catalog(editor.catalog)):
+            if isinstance(change, TableChange) and needs_statement_job(change, self._binder.for_catalog(editor.catalog)):
                 if len(execution.parameters) > len(STATEMENT_VALUES):
                     raise BlockNeededError  # another node could not run the statement
                 editor.clear()
-                notices, found = change.notices, begin_whole_change(editor, change.old, change.new, statement_of(execution), services)
+                notices, found = change.notices, begin_statement_job(editor, change.old, change.new, statement_of(execution), services)
             elif isinstance(change, TableChange):
                 await _check_new_columns(change, services)
                 notices, found = change.notices, begin_change(editor, change.old, change.new, execution.text, services)
@@ -164,8 +164,8 @@ class TableChangePlan:
         return Result(self._tag, notices=notices)
 
 
-def is_whole(change: TableChange, binder: StatementBinder) -> bool:
-    """Tell whether a change has no steps, or their work would depend on the session."""
+def needs_statement_job(change: TableChange, binder: StatementBinder) -> bool:
+    """Tell whether a job must run the statement itself: the change has no steps, or their work would depend on the session."""
     return change.altered is not None or (has_work(change.old, change.new) and needs_session(change.old, change.new, binder))
 
 

@@ -24,7 +24,7 @@ from dsdb.sql.catalog.object_ids import trigger_oid
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.search_path import refuse_system
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.ddl.core.objects import NORMAL, Address, Need
+from dsdb.sql.ddl.core.objects import NORMAL, Address, Dependency
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.objects import NamedPart
@@ -57,19 +57,19 @@ class Trigger(NamedPart[TriggerDescriptor]):
     @property
     def address(self) -> Address:
         """Its row of pg_trigger."""
-        return Address("pg_trigger", trigger_oid(self.table, self.held))
+        return Address("pg_trigger", trigger_oid(self.table, self.desc))
 
     def texts(self) -> list[tuple[Use, str | None]]:
         """Return its WHEN."""
-        return [(Use.TRIGGER, self.held.condition)]
+        return [(Use.TRIGGER, self.desc.condition)]
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its function too."""
-        return iter((*super().needs(), Need(self.held.routine_id)))
+        return iter((*super().needs(), Dependency(self.desc.routine_id)))
 
-    def needed_columns(self) -> Iterator[Need]:
+    def needed_columns(self) -> Iterator[Dependency]:
         """Yield the columns in UPDATE OF and WHEN."""
-        return self._own_columns(NORMAL, (*self.held.update_columns, *dict(self.held.condition_columns)))
+        return self._own_columns(NORMAL, (*self.desc.update_columns, *dict(self.desc.condition_columns)))
 
 
 def plan_create_trigger(statement: CreateTriggerStatement, binder: StatementBinder) -> DdlPlan:

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.ddl.core.new_objects import names_for_new
-from dsdb.sql.ddl.core.objects import INTERNAL, Address, CatalogObject, Need, Place, need_of
+from dsdb.sql.ddl.core.objects import INTERNAL, Address, CatalogObject, Dependency, Place, type_dependency
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.row_types import follow_row_change
 from dsdb.sql.ddl.types.objects import MemberType
@@ -53,15 +53,15 @@ class Composite(MemberType[CompositeDescriptor]):
 
     def definition(self) -> str:
         """Return CREATE TYPE."""
-        return create_composite_text(self.held, self.place.catalog)
+        return create_composite_text(self.desc, self.place.catalog)
 
     def comment_statements(self) -> Iterator[str]:
         """Yield the statements for its comment, and those of its attributes."""
         yield from super().comment_statements()
-        for name, text in self.held.comments:
+        for name, text in self.desc.comments:
             yield f"COMMENT ON COLUMN {self.named(is_qualified=bool(self.schema_id))}.{quoted_name(name)} IS {quoted_text(text)}"
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield only its schema.  It outlives the types of its attributes."""
         return CatalogObject.needs(self)
 
@@ -71,13 +71,13 @@ class Attribute(CatalogObject):
 
     def __init__(self, composite: Composite, number: int) -> None:
         self.composite, self.number = composite, number
-        self.place, self.stored_in, self.name = composite.place, composite.stored_in, composite.held.names[number - 1]
-        self.comment = dict(composite.held.comments).get(self.name)
+        self.place, self.stored_in, self.name = composite.place, composite.stored_in, composite.desc.names[number - 1]
+        self.comment = dict(composite.desc.comments).get(self.name)
 
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List those of all composite types."""
-        found = [(cls(each, at), type_) for each in Composite.every(place) for at, type_ in enumerate(each.held.types, start=1)]
+        found = [(cls(each, at), type_) for each in Composite.every(place) for at, type_ in enumerate(each.desc.types, start=1)]
         return [attribute for attribute, type_ in found if id_of_type(type_) or type_.item_collation or attribute.comment is not None]
 
     @property
@@ -95,20 +95,20 @@ class Attribute(CatalogObject):
         """Its name, and that of its type."""
         return f"column {quoted_name(self.name)} of composite {self.composite.description}"
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return it as COMMENT ON has it."""
         return f"COLUMN {self.composite.named(is_qualified=bool(self.composite.schema_id))}.{quoted_name(self.name)}"
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its composite type and its own."""
-        yield Need(self.composite.object_id, INTERNAL)
-        if id_of_type(own := self.composite.held.types[self.number - 1]):
-            yield need_of(own)
-        yield from map(Need, collation_ids_of(own.item_collation))
+        yield Dependency(self.composite.object_id, INTERNAL)
+        if id_of_type(own := self.composite.desc.types[self.number - 1]):
+            yield type_dependency(own)
+        yield from map(Dependency, collation_ids_of(own.item_collation))
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it.  Raises FeatureNotSupportedError if a table stores values of the composite type."""
-        old = editor.current(self.composite.held)
+        old = editor.current(self.composite.desc)
         if old is not None:
             types = {name: type_ for name, type_ in zip(old.names, old.types) if name != self.name}
             comments = tuple([each for each in old.comments if each[0] != self.name])

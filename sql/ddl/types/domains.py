@@ -30,9 +30,9 @@ from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.ddl.core.new_objects import names_for_new
-from dsdb.sql.ddl.core.objects import AUTOMATIC, Address, CatalogObject, Need, Place, renew_types
+from dsdb.sql.ddl.core.objects import AUTOMATIC, Address, CatalogObject, Dependency, Place, renew_types
 from dsdb.sql.ddl.core.plan import DdlPlan
-from dsdb.sql.ddl.tables.online.chunks import BlockParts
+from dsdb.sql.ddl.tables.online.chunks import BlockChunks
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.types.objects import MemberType
 from dsdb.sql.errors import (
@@ -62,27 +62,27 @@ class Domain(MemberType[DomainDescriptor]):
     WORDS = ("TYPE", "DOMAIN")
     DESCRIPTOR = DomainDescriptor
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return its kind and name."""
         return f"DOMAIN {self.named(is_qualified=bool(self.schema_id))}"
 
     def definition(self) -> str:
         """Return CREATE DOMAIN."""
-        return create_domain_text(self.held, without_path(self.place.names))
+        return create_domain_text(self.desc, without_path(self.place.names))
 
     def later_statements(self) -> Iterator[str]:
         """Yield its constraints that are NOT VALID."""
-        yield from unchecked_constraint_texts(self.held, without_path(self.place.names))
+        yield from unchecked_constraint_texts(self.desc, without_path(self.place.names))
 
     def comment_statements(self) -> Iterator[str]:
         """Yield the statements for its comment, and those of its constraints."""
         yield from super().comment_statements()
-        for oid, check in domain_check_oids(self.held):
+        for oid, check in domain_check_oids(self.desc):
             yield from DomainConstraint(self, oid, check).comment_statements()
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its schema, its base and what its default names.  It outlives what its constraints name."""
-        return iter((*CatalogObject.needs(self), *map(Need, needed_ids(msgspec.structs.replace(self.held, checks=())))))
+        return iter((*CatalogObject.needs(self), *map(Dependency, needed_ids(msgspec.structs.replace(self.desc, checks=())))))
 
 
 class DomainConstraint(CatalogObject):
@@ -97,7 +97,7 @@ class DomainConstraint(CatalogObject):
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List those of all domains."""
-        return [cls(domain, oid, check) for domain in Domain.every(place) for oid, check in domain_check_oids(domain.held)]
+        return [cls(domain, oid, check) for domain in Domain.every(place) for oid, check in domain_check_oids(domain.desc)]
 
     @property
     def key(self) -> tuple[object, ...]:
@@ -114,17 +114,17 @@ class DomainConstraint(CatalogObject):
         """Its name."""
         return f"constraint {self.name}"
 
-    def written(self, *, for_grant: bool = False) -> str:
+    def sql_name(self, *, for_grant: bool = False) -> str:
         """Return its name and that of its domain."""
-        return f"CONSTRAINT {quoted_name(self.name)} ON {self.domain.written()}"
+        return f"CONSTRAINT {quoted_name(self.name)} ON {self.domain.sql_name()}"
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its domain, and all that its expression names."""
-        return iter((Need(self.domain.object_id, AUTOMATIC), *map(Need, sorted(ids_in(self.check.expression)))))
+        return iter((Dependency(self.domain.object_id, AUTOMATIC), *map(Dependency, sorted(ids_in(self.check.expression)))))
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it from its domain."""
-        if (domain := editor.current(self.domain.held)) is not None:
+        if (domain := editor.current(self.domain.desc)) is not None:
             editor.put(msgspec.structs.replace(domain, checks=tuple([each for each in domain.checks if each.name != self.name])))
 
 
@@ -242,4 +242,4 @@ async def _validate(
                 )
                 raise concerning(error, table, column=table.columns[at].name)
 
-    await TableWork(table, binder, execution.services, BlockParts(execution)).check_rows(check_row, positions)
+    await TableWork(table, binder, execution.services, BlockChunks(execution)).check_rows(check_row, positions)

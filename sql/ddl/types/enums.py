@@ -57,7 +57,7 @@ class Enum(UserType):
 
     def definition(self) -> str:
         """Return CREATE TYPE."""
-        return f"CREATE {self.written()} AS ENUM ({', '.join(map(quoted_text, self.labels.labels))})"
+        return f"CREATE {self.sql_name()} AS ENUM ({', '.join(map(quoted_text, self.labels.labels))})"
 
     def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield the parts of tables whose texts have its name, as released versions stored them."""

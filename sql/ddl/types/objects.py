@@ -70,5 +70,5 @@ class MemberType(MemberObject[MemberT], UserType):
     @property
     def address(self) -> Address:
         """Its row of pg_type."""
-        assert self.held.defined_type is not None, self.name
-        return Address(self.LISTED_IN, type_oid(self.held.defined_type))
+        assert self.desc.defined_type is not None, self.name
+        return Address(self.LISTED_IN, type_oid(self.desc.defined_type))

@@ -14,7 +14,7 @@ from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.options.operator_classes import ordering_class
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.ddl.core.new_objects import names_for_new
-from dsdb.sql.ddl.core.objects import INTERNAL, Need, place_of
+from dsdb.sql.ddl.core.objects import INTERNAL, Dependency, place_of
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.types.objects import MemberType, check_type_is_free
 from dsdb.sql.errors import (
@@ -41,42 +41,42 @@ class RangeType(MemberType[RangeTypeDescriptor]):
 
     def definition(self) -> str | None:
         """Return CREATE TYPE for a range."""
-        if self.held.is_multirange:
+        if self.desc.is_multirange:
             return None
-        multirange = qualified_type(family_of(self.held.defined_type).multiple, without_path(self.place.names))
-        return f"CREATE {self.written()} AS RANGE (subtype = {self.held.subtype}, multirange_type_name = {multirange})"
+        multirange = qualified_type(family_of(self.desc.defined_type).multiple, without_path(self.place.names))
+        return f"CREATE {self.sql_name()} AS RANGE (subtype = {self.desc.subtype}, multirange_type_name = {multirange})"
 
-    def needs(self) -> Iterator[Need]:
+    def needs(self) -> Iterator[Dependency]:
         """Yield its schema, and the range of a multirange.  A range creates its multirange, so it needs the schema of that too."""
         yield from super().needs()
-        if self.held.is_multirange:
-            yield Need(self.held.other.type_id, INTERNAL)
-        elif self.held.other.schema_id != self.held.schema_id:
-            yield Need(self.held.other.schema_id or self.held.database_id)
+        if self.desc.is_multirange:
+            yield Dependency(self.desc.other.type_id, INTERNAL)
+        elif self.desc.other.schema_id != self.desc.schema_id:
+            yield Dependency(self.desc.other.schema_id or self.desc.database_id)
 
     @property
     def _other(self) -> "RangeType":
-        found = self.place.catalog.member(self.held.other.type_id)
-        assert isinstance(found, RangeTypeDescriptor), self.held
+        found = self.place.catalog.member(self.desc.other.type_id)
+        assert isinstance(found, RangeTypeDescriptor), self.desc
         return RangeType(self.place, found)
 
     def check_may_drop(self, access: Access) -> None:
         """Also refuse a multirange.  Raises DependentObjectsError."""
         super().check_may_drop(access)
-        if self.held.is_multirange:
+        if self.desc.is_multirange:
             whole = self._other.description
             raise DependentObjectsError(
                 f"cannot drop {self.description} because {whole} requires it", hint=f"You can drop {whole} instead."
             )
 
-    def give(self, editor: CatalogEditor, owner_id: int) -> None:
+    def set_owner(self, editor: CatalogEditor, owner_id: int) -> None:
         """Change the owner of both, so that DROP OWNED reaches both."""
         for each in (self, self._other):
-            MemberType.give(each, editor, owner_id)
+            MemberType.set_owner(each, editor, owner_id)
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it, also in the other of the two."""
-        self._other.change(editor, other=RangeName(self.held.type_id, name, schema_id or 0))
+        self._other.change(editor, other=RangeName(self.desc.type_id, name, schema_id or 0))
         super().relocate(editor, name, schema_id)
 
 

@@ -24,49 +24,49 @@ from dsdb.sql.pg_catalog.reg_types import relation_id, write_object
 from dsdb.sql.text.names import quoted_name
 
 
-def get_indexdef(shown: CatalogView, oid: int, part: int = 0, is_pretty: bool = False) -> str | None:
+def get_indexdef(view: CatalogView, oid: int, part: int = 0, is_pretty: bool = False) -> str | None:
     """Answer pg_get_indexdef()."""
-    found = shown.index(oid)
-    return None if found is None else index_definition(shown, found, part, is_pretty)
+    found = view.index(oid)
+    return None if found is None else index_definition(view, found, part, is_pretty)
 
 
-def get_constraintdef(shown: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
+def get_constraintdef(view: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
     """Answer pg_get_constraintdef()."""
-    found = shown.row_constraint(oid)
+    found = view.row_constraint(oid)
     if found is not None:
-        return _row_constraint(shown, *found, is_pretty)
-    index = shown.index(oid)
+        return _row_constraint(view, *found, is_pretty)
+    index = view.index(oid)
     if index is None or not index.is_constraint:
-        return constraint_definition(shown, oid) or domain_check_definition(shown, oid, is_pretty=is_pretty)
-    return _key_constraint(shown, index, is_pretty)
+        return constraint_definition(view, oid) or domain_check_definition(view, oid, is_pretty=is_pretty)
+    return _key_constraint(view, index, is_pretty)
 
 
-def get_viewdef(shown: CatalogView, view: int | str, pretty: bool | int = False) -> str | None:
+def get_viewdef(view: CatalogView, relation: int | str, pretty: bool | int = False) -> str | None:
     """Answer pg_get_viewdef()."""
-    found = shown.relation(relation_id(shown, view) if isinstance(view, str) else view)
+    found = view.relation(relation_id(view, relation) if isinstance(relation, str) else relation)
     if not isinstance(found, TableDescriptor) or found.query is None:
         return None
-    return f"{shown.display(is_pretty=pretty is not False).query(found)};"
+    return f"{view.display(is_pretty=pretty is not False).query(found)};"
 
 
-def get_ruledef(shown: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
+def get_ruledef(view: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
     """Answer pg_get_ruledef()."""
-    view = next((table for table in shown.tables() if table.query is not None and rule_oid(table) == oid), None)
-    if view is None:
+    relation = next((table for table in view.tables() if table.query is not None and rule_oid(table) == oid), None)
+    if relation is None:
         return None
-    name = write_object(shown, "regclass", relation_oid(view))
+    name = write_object(view, "regclass", relation_oid(relation))
     if not is_pretty:
-        name = f"{quoted_name(shown.schema_name(view))}.{quoted_name(view.name)}"
-    return f'CREATE RULE "_RETURN" AS\n    ON SELECT TO {name} DO INSTEAD {get_viewdef(shown, relation_oid(view), is_pretty)}'
+        name = f"{quoted_name(view.schema_name(relation))}.{quoted_name(relation.name)}"
+    return f'CREATE RULE "_RETURN" AS\n    ON SELECT TO {name} DO INSTEAD {get_viewdef(view, relation_oid(relation), is_pretty)}'
 
 
-def get_serial_sequence(shown: CatalogView, table: str, column: str) -> str | None:
+def get_serial_sequence(view: CatalogView, table: str, column: str) -> str | None:
     """Return the name of the sequence that belongs to a column."""
-    relation = shown.relation(relation_id(shown, table))
+    relation = view.relation(relation_id(view, table))
     if not isinstance(relation, TableDescriptor):
-        relation = shown.names.table(shown.parts_of(table))  # which says what else it is
-    found = shown.names.serial_sequence(relation, column)
-    return None if found is None else full_name(shown, found)
+        relation = view.names.table(view.parts_of(table))  # which says what else it is
+    found = view.names.serial_sequence(relation, column)
+    return None if found is None else full_name(view, found)
 
 
 def pretty_expressions(text: str) -> str:
@@ -76,19 +76,19 @@ def pretty_expressions(text: str) -> str:
     return ", ".join([expression_text(each, Style.PRETTY) for each in parse_query(f"SELECT {text}").expressions])
 
 
-def _key_constraint(shown: CatalogView, found: Index, is_pretty: bool = False) -> str:
+def _key_constraint(view: CatalogView, found: Index, is_pretty: bool = False) -> str:
     """Return the definition of a PRIMARY KEY, UNIQUE or EXCLUDE constraint."""
     if found.index.exclusion:
-        return exclusion_text(found.table, found.index, shown.display(is_pretty=is_pretty)) + timing_text(found.index)
+        return exclusion_text(found.table, found.index, view.display(is_pretty=is_pretty)) + timing_text(found.index)
     index = replace(found.index, columns=tuple([replace(part, descending=False) for part in found.index.columns]), other_nulls=())
-    return key_constraint_text(found.table, index, shown.display(), is_primary=found.is_primary or index.is_key) + timing_text(index)
+    return key_constraint_text(found.table, index, view.display(), is_primary=found.is_primary or index.is_key) + timing_text(index)
 
 
-def _row_constraint(shown: CatalogView, table: TableDescriptor, found: CheckDescriptor | ForeignKeyDescriptor, is_pretty: bool) -> str:
+def _row_constraint(view: CatalogView, table: TableDescriptor, found: CheckDescriptor | ForeignKeyDescriptor, is_pretty: bool) -> str:
     """Return the definition of a CHECK constraint or a foreign key."""
     ending = "" if found.is_valid else " NOT VALID"
     if isinstance(found, CheckDescriptor):
-        return check_text(table, found, shown.display(is_pretty=is_pretty)) + ending
-    parent = table if found.parent_id == table.table_id else shown.catalog.table_by_id(found.parent_id)
+        return check_text(table, found, view.display(is_pretty=is_pretty)) + ending
+    parent = table if found.parent_id == table.table_id else view.catalog.table_by_id(found.parent_id)
     assert parent is not None, "a parent table cannot be dropped alone"
-    return foreign_key_text(table, found, parent, short_name(shown, parent)) + ending
+    return foreign_key_text(table, found, parent, short_name(view, parent)) + ending

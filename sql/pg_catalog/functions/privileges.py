@@ -45,70 +45,70 @@ _OPTION = " WITH GRANT OPTION"
 def has_privilege(kind: str) -> Callable[..., bool | None]:
     """Return has_…_privilege() for a kind of objects."""
 
-    def evaluate(shown: CatalogView, *arguments: int | str) -> bool | None:
+    def evaluate(view: CatalogView, *arguments: int | str) -> bool | None:
         wanted = _wanted(kind, str(arguments[-1]))
         column = arguments[-2] if kind == "column" else None
         *users, found = arguments[:-2] if kind == "column" else arguments[:-1]
-        access = _access(shown, users[0]) if users else shown.access
+        access = _access(view, users[0]) if users else view.access
         if kind in ("table", "any_column", "column", "sequence"):
-            relation = shown.relation(read_object(shown, "regclass", found) if isinstance(found, str) else found)
+            relation = view.relation(read_object(view, "regclass", found) if isinstance(found, str) else found)
             return None if relation is None else _may_use(relation, kind, column, wanted, access)
         if kind == "database":
-            database = _database(shown, found)
+            database = _database(view, found)
             return None if database is None else _has(access, wanted, database)
-        if kind == "function" and isinstance(found, str) and not shown.names.routines(name_parts(found.partition("(")[0])):
+        if kind == "function" and isinstance(found, str) and not view.names.routines(name_parts(found.partition("(")[0])):
             # The argument types of built-in functions differ from PostgreSQL's, and do not matter here.
-            found = read_object(shown, "regproc", found.partition("(")[0])
+            found = read_object(view, "regproc", found.partition("(")[0])
         if isinstance(found, str) and kind in _PLACES:
-            found = read_object(shown, _PLACES[kind], found)
+            found = read_object(view, _PLACES[kind], found)
         if kind in ("function", "type"):
-            return _may_use_object(shown, kind, int(found), wanted, access)
-        return _may_use_schema(shown, int(found), wanted, access) if kind == "schema" else True
+            return _may_use_object(view, kind, int(found), wanted, access)
+        return _may_use_schema(view, int(found), wanted, access) if kind == "schema" else True
 
     return evaluate
 
 
-def has_parameter_privilege(shown: CatalogView, *arguments: int | str) -> bool:
+def has_parameter_privilege(view: CatalogView, *arguments: int | str) -> bool:
     """Answer has_parameter_privilege().  Rights on settings cannot be granted, so only superusers have them."""
     *users, _, rights = arguments
     _wanted("parameter", str(rights).upper().replace("ALTER SYSTEM", "ALTER_SYSTEM"))
-    return (_access(shown, users[0]) if users else shown.access).role.is_superuser
+    return (_access(view, users[0]) if users else view.access).role.is_superuser
 
 
-def _database(shown: CatalogView, found: int | str) -> DatabaseDescriptor | None:
+def _database(view: CatalogView, found: int | str) -> DatabaseDescriptor | None:
     if isinstance(found, int):
-        database = shown.catalog.descriptor("database", descriptor_id(found))
+        database = view.catalog.descriptor("database", descriptor_id(found))
         return database if isinstance(database, DatabaseDescriptor) else None
-    named = shown.catalog.database(found)
+    named = view.catalog.database(found)
     if named is None:
         raise InvalidCatalogNameError(f'database "{found}" does not exist')
     return named
 
 
-def has_role(shown: CatalogView, *arguments: int | str) -> bool:
-    """Answer pg_has_role(): MEMBER also counts rights that need SET ROLE, USAGE only those that the user has at once."""
+def has_role(view: CatalogView, *arguments: int | str) -> bool:
+    """Answer pg_has_role(): MEMBER also counts rights that need SET ROLE, USAGE only those that the user inherits."""
     *users, found, wanted = arguments
-    user = _role(shown, users[0]) if users else shown.access.role
-    role = _role(shown, found)
-    role_id = shown.database.owner_id if role is DATABASE_OWNER else role.role_id
+    user = _role(view, users[0]) if users else view.access.role
+    role = _role(view, found)
+    role_id = view.database.owner_id if role is DATABASE_OWNER else role.role_id
     is_inherited = str(wanted).upper().startswith("USAGE")
-    return user.is_superuser or role_id in role_ids(shown.catalog, user, is_inherited=is_inherited)
+    return user.is_superuser or role_id in role_ids(view.catalog, user, is_inherited=is_inherited)
 
 
-def _role(shown: CatalogView, found: int | str) -> RoleDescriptor:
+def _role(view: CatalogView, found: int | str) -> RoleDescriptor:
     if found in ("public", 0):
         return RoleDescriptor(role_id=PUBLIC_ID, name="public")
     if isinstance(found, int):
-        return shown.role(found) or RoleDescriptor(role_id=PUBLIC_ID, name="public")
-    role = shown.catalog.role(found) or (shown.role(USER_OID) if found == shown.user else None)
+        return view.role(found) or RoleDescriptor(role_id=PUBLIC_ID, name="public")
+    role = view.catalog.role(found) or (view.role(USER_OID) if found == view.user else None)
     if role is None:
         raise UndefinedObjectError(f'role "{found}" does not exist')
     return role
 
 
-def _access(shown: CatalogView, user: int | str) -> Access:
-    role = _role(shown, user)
-    return Access(shown.catalog, role.name, role)
+def _access(view: CatalogView, user: int | str) -> Access:
+    role = _role(view, user)
+    return Access(view.catalog, role.name, role)
 
 
 def _wanted(kind: str, text: str) -> _Wanted:
@@ -123,8 +123,8 @@ def _wanted(kind: str, text: str) -> _Wanted:
     return found
 
 
-def _has(access: Access, wanted: _Wanted, held: Owned, column_id: int = 0) -> bool:
-    return any(access.rights(held, column_id, to_grant=to_grant) & right for right, to_grant in wanted)
+def _has(access: Access, wanted: _Wanted, desc: Owned, column_id: int = 0) -> bool:
+    return any(access.rights(desc, column_id, to_grant=to_grant) & right for right, to_grant in wanted)
 
 
 def _may_use(relation: Relation, kind: str, column: int | str | None, wanted: _Wanted, access: Access) -> bool | None:
@@ -145,24 +145,24 @@ def _may_use(relation: Relation, kind: str, column: int | str | None, wanted: _W
     return any(_has(access, wanted, relation, column_id) for column_id in columns)
 
 
-def _may_use_object(shown: CatalogView, kind: str, oid: int, wanted: _Wanted, access: Access) -> bool | None:
+def _may_use_object(view: CatalogView, kind: str, oid: int, wanted: _Wanted, access: Access) -> bool | None:
     if oid < FIRST_OID:
         return access.role.is_superuser or any(not to_grant for _, to_grant in wanted)
     number = descriptor_id(oid) if kind == "function" else type_id_of(oid)
-    if (member := shown.catalog.member(number)) is not None and isinstance(member, RoutineDescriptor) == (kind == "function"):
+    if (member := view.catalog.member(number)) is not None and isinstance(member, RoutineDescriptor) == (kind == "function"):
         return _has(access, wanted, member)
-    if kind == "function" or shown.user_type(oid) is None:
+    if kind == "function" or view.user_type(oid) is None:
         return None
-    table, owner_id = shown.catalog.table_by_id(number), shown.database.owner_of_type(number)
-    owner_id = table.owner_id if table is not None else shown.database.owner_id if owner_id is None else owner_id
-    grants, database_id = shown.database.grants_of_type(number), shown.database.database_id
+    table, owner_id = view.catalog.table_by_id(number), view.database.owner_of_type(number)
+    owner_id = table.owner_id if table is not None else view.database.owner_id if owner_id is None else owner_id
+    grants, database_id = view.database.grants_of_type(number), view.database.database_id
     return any(access.granted(owner_id, grants, to_grant=to_grant, database_id=database_id) & right for right, to_grant in wanted)
 
 
-def _may_use_schema(shown: CatalogView, oid: int, wanted: _Wanted, access: Access) -> bool | None:
+def _may_use_schema(view: CatalogView, oid: int, wanted: _Wanted, access: Access) -> bool | None:
     if oid in SCHEMA_OIDS.values():
         return access.role.is_superuser or any(right == Right.USAGE and not to_grant for right, to_grant in wanted)
-    if oid == PUBLIC_OID and shown.database.has_public:
-        return any(access.public_rights(shown.database.database_id, to_grant=to_grant) & right for right, to_grant in wanted)
-    schema = shown.catalog.schema_by_id(descriptor_id(oid))
+    if oid == PUBLIC_OID and view.database.has_public:
+        return any(access.public_rights(view.database.database_id, to_grant=to_grant) & right for right, to_grant in wanted)
+    schema = view.catalog.schema_by_id(descriptor_id(oid))
     return None if schema is None else _has(access, wanted, schema)

@@ -54,16 +54,16 @@ def _method_property(_: CatalogView, oid: int, name: str) -> bool | None:
     )
 
 
-def _index_property(shown: CatalogView, oid: int, name: str) -> bool | None:
-    found = shown.index(oid)
+def _index_property(view: CatalogView, oid: int, name: str) -> bool | None:
+    found = view.index(oid)
     if found is None:
         return None
     is_tree = shown_method(found.table, found.index) == "btree"
     return {"clusterable": is_tree, "index_scan": True, "bitmap_scan": False, "backward_scan": is_tree}.get(name.lower())
 
 
-def _column_property(shown: CatalogView, oid: int, number: int, name: str) -> bool | None:
-    found = shown.index(oid)
+def _column_property(view: CatalogView, oid: int, number: int, name: str) -> bool | None:
+    found = view.index(oid)
     if found is None or not 0 < number <= len(found.index.columns) + len(found.index.stored):
         return None
     index, method = found.index, shown_method(found.table, found.index)
@@ -78,8 +78,8 @@ def _column_property(shown: CatalogView, oid: int, number: int, name: str) -> bo
     return (properties | {"distance_orderable": ACCESS_METHODS[method].finds_nearest}).get(name.lower())
 
 
-def _index_position(shown: CatalogView, oid: int, number: int) -> int | None:
-    found = shown.index(oid)
+def _index_position(view: CatalogView, oid: int, number: int) -> int | None:
+    found = view.index(oid)
     if found is None:
         return None
     numbers = attribute_numbers(found.table)
@@ -87,18 +87,18 @@ def _index_position(shown: CatalogView, oid: int, number: int) -> int | None:
     return key.index(number) + 1 if number in key else None
 
 
-def _clean_pending_list(shown: CatalogView, oid: int) -> int:
-    """Return the number of pages in the pending list of a GIN index.  Writes enter an index at once, so there are none."""
-    found = shown.index(oid)
+def _clean_pending_list(view: CatalogView, oid: int) -> int:
+    """Return the number of pages in the pending list of a GIN index.  Writes enter an index directly, so there are none."""
+    found = view.index(oid)
     if found is None or shown_method(found.table, found.index) != "gin":
         raise WrongObjectTypeError(f"relation with OID {oid} is not a GIN index")
-    shown.access.check_owner(found.table)
+    view.access.check_owner(found.table)
     return 0
 
 
-def _replica_identity_index(shown: CatalogView, oid: int) -> int | None:
-    table = shown.relation(oid)
-    for found in shown.indexes_of(table) if isinstance(table, TableDescriptor) else ():
+def _replica_identity_index(view: CatalogView, oid: int) -> int | None:
+    table = view.relation(oid)
+    for found in view.indexes_of(table) if isinstance(table, TableDescriptor) else ():
         if found.index.is_replica_identity or (found.table.replica_identity == "d" and (found.is_primary or found.index.is_key)):
             return found.oid
     return None
@@ -107,17 +107,17 @@ def _replica_identity_index(shown: CatalogView, oid: int) -> int | None:
 # ---- Tables and sequences ----
 
 
-def _own_table(shown: CatalogView, oid: int) -> TableDescriptor | None:
-    found = shown.relation(oid)
+def _own_table(view: CatalogView, oid: int) -> TableDescriptor | None:
+    found = view.relation(oid)
     return found if isinstance(found, TableDescriptor) and not is_virtual(found) else None
 
 
-def _write_bits(shown: CatalogView, oid: int, counts_triggers: bool, column: int | None = None) -> int:
+def _write_bits(view: CatalogView, oid: int, counts_triggers: bool, column: int | None = None) -> int:
     """Return the commands that can write a table or view, or one of its columns."""
-    table = _own_table(shown, oid)
+    table = _own_table(view, oid)
     if table is None:
         return 0
-    writable = writable_columns(table, shown.catalog)
+    writable = writable_columns(table, view.catalog)
     bits = {bit for command, bit in _WRITE_BITS.items() if counts_triggers and replaces_writes(table.triggers, command)}
     if writable is not None:
         is_assignable = table.query is None or any(writable if column is None else writable[column - 1 : column])
@@ -125,26 +125,26 @@ def _write_bits(shown: CatalogView, oid: int, counts_triggers: bool, column: int
     return sum(bits)
 
 
-def _column_is_updatable(shown: CatalogView, oid: int, column: int, counts_triggers: bool) -> bool:
+def _column_is_updatable(view: CatalogView, oid: int, column: int, counts_triggers: bool) -> bool:
     needed = _WRITE_BITS[UPDATE] | _WRITE_BITS[DELETE]
-    return column > 0 and _write_bits(shown, oid, counts_triggers, column) & needed == needed
+    return column > 0 and _write_bits(view, oid, counts_triggers, column) & needed == needed
 
 
-def _has_active_policies(shown: CatalogView, named: int | str) -> bool:
-    table = _own_table(shown, read_object(shown, "regclass", named) if isinstance(named, str) else named)
-    return table is not None and shown.access.is_filtered(table)
+def _has_active_policies(view: CatalogView, named: int | str) -> bool:
+    table = _own_table(view, read_object(view, "regclass", named) if isinstance(named, str) else named)
+    return table is not None and view.access.is_filtered(table)
 
 
-def _file_node(shown: CatalogView, oid: int) -> int | None:
+def _file_node(view: CatalogView, oid: int) -> int | None:
     """Return pg_class.relfilenode of a relation that has data.  It is the relation's oid."""
-    row = row_with(shown, "pg_class", oid)
+    row = row_with(view, "pg_class", oid)
     return oid if row is not None and row["relkind"] not in ("v", "c", "p", "I") else None
 
 
-def _sequence_parameters(shown: CatalogView, oid: int) -> tuple[str, ...]:
-    found: SequenceDescriptor = usable_sequence(shown.execution, oid, Right.SELECT | Right.UPDATE | Right.USAGE)
+def _sequence_parameters(view: CatalogView, oid: int) -> tuple[str, ...]:
+    found: SequenceDescriptor = usable_sequence(view.execution, oid, Right.SELECT | Right.UPDATE | Right.USAGE)
     numbers = (found.start, found.minimum, found.maximum, found.increment, found.is_cyclic, found.asked_cache)
-    return tuple(map(str, (*numbers, type_oid(type_of_sequence(shown.catalog, found)))))
+    return tuple(map(str, (*numbers, type_oid(type_of_sequence(view.catalog, found)))))
 
 
 # ---- Types, collations and the server ----
@@ -162,23 +162,23 @@ def _joined_name(_: CatalogView, name: str, oid: int) -> str:
     return cut_name(name, NAME_BYTES_MAX - len(ending)) + ending
 
 
-def _type_names(shown: CatalogView, oids: Sequence[int]) -> str:
-    return ", ".join([shown.type_text(oid) for oid in oids])
+def _type_names(view: CatalogView, oids: Sequence[int]) -> str:
+    return ", ".join([view.type_text(oid) for oid in oids])
 
 
 def _version(table: str, noun: str, column: str) -> Callable[[CatalogView, int], Any]:
     """Return the function that gives the version of a collation.  pg_catalog always shows that of the running library."""
 
-    def evaluate(shown: CatalogView, oid: int) -> Any:
-        if (row := row_with(shown, table, oid)) is None:
+    def evaluate(view: CatalogView, oid: int) -> Any:
+        if (row := row_with(view, table, oid)) is None:
             raise UndefinedObjectError(f"{noun} with OID {oid} does not exist")
         return row[column]
 
     return evaluate
 
 
-def _databases_in(shown: CatalogView, tablespace: int) -> tuple[Datum, ...]:
-    return tuple([row["oid"] for row in rows_with(shown, CATALOG_TABLES["pg_database"], "dattablespace", tablespace)])
+def _databases_in(view: CatalogView, tablespace: int) -> tuple[Datum, ...]:
+    return tuple([row["oid"] for row in rows_with(view, CATALOG_TABLES["pg_database"], "dattablespace", tablespace)])
 
 
 def _log_file(_: CatalogView, log_format: str = "stderr") -> None:
@@ -206,7 +206,7 @@ OBJECT_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_database_collation_actual_version": _version("pg_database", "database", "datcollversion"),
     "pg_describe_object": describe_object,
     "pg_encoding_max_length": lambda _, number: _CHARACTER_BYTES.get(number),
-    "pg_filenode_relation": lambda shown, _, oid: _file_node(shown, oid),
+    "pg_filenode_relation": lambda view, _, oid: _file_node(view, oid),
     "pg_get_replica_identity_index": _replica_identity_index,
     "pg_index_column_has_property": _column_property,
     "pg_index_has_property": _index_property,

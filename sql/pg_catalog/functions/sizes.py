@@ -32,67 +32,65 @@ async def range_sizes(execution: Execution) -> list[tuple[Span, int]]:
     return [(Span(info.start_key, info.end_key), info.size_bytes) for info in found if info.size_bytes is not None]
 
 
-def _within(shown: CatalogView, span: Span) -> int:
-    return sum(size for known, size in shown.range_sizes if span.start <= known.start and known.end <= span.end)
+def _within(view: CatalogView, span: Span) -> int:
+    return sum(size for known, size in view.range_sizes if span.start <= known.start and known.end <= span.end)
 
 
-def _rows_size(shown: CatalogView, table: TableDescriptor) -> int:
+def _rows_size(view: CatalogView, table: TableDescriptor) -> int:
     if table.is_view:
         return 0
     span = prefix_span(index_prefix(table.database_id, table.table_id, table.primary.index_id))
     # Even a table that seems empty may have got rows since it was counted.
     least = 0 if table.partition_key is not None else 1
-    return max(math.ceil((_within(shown, span) or estimated_bytes(shown, table)) / BLOCK_BYTES), least) * BLOCK_BYTES
+    return max(math.ceil((_within(view, span) or estimated_bytes(view, table)) / BLOCK_BYTES), least) * BLOCK_BYTES
 
 
-def _indexes_size(shown: CatalogView, oid: int) -> int | None:
-    table = shown.relation(oid)
+def _indexes_size(view: CatalogView, oid: int) -> int | None:
+    table = view.relation(oid)
     if not isinstance(table, TableDescriptor):
         return None
     prefixes = [index_prefix(table.database_id, table.table_id, index.index_id) for index in table.indexes]
-    return sum(_within(shown, prefix_span(prefix)) for prefix in prefixes)
+    return sum(_within(view, prefix_span(prefix)) for prefix in prefixes)
 
 
-def _relation_size(shown: CatalogView, oid: int, _: str = "main") -> int | None:
-    found = shown.relation(oid)
+def _relation_size(view: CatalogView, oid: int, _: str = "main") -> int | None:
+    found = view.relation(oid)
     if found is not None:
-        return _rows_size(shown, found) if isinstance(found, TableDescriptor) and found.database_id else 0
-    index = shown.index(oid)
+        return _rows_size(view, found) if isinstance(found, TableDescriptor) and found.database_id else 0
+    index = view.index(oid)
     if index is None:
         return None
     # The rows of a table are in the index of its primary key, and count as the table's.
     prefix = index_prefix(index.table.database_id, index.table.table_id, index.index.index_id)
-    return 0 if index.is_primary else _within(shown, prefix_span(prefix))
+    return 0 if index.is_primary else _within(view, prefix_span(prefix))
 
 
-def _total_size(shown: CatalogView, oid: int) -> int | None:
-    found = shown.relation(oid)
+def _total_size(view: CatalogView, oid: int) -> int | None:
+    found = view.relation(oid)
     if not isinstance(found, TableDescriptor):
-        return _relation_size(shown, oid)
-    whole = _within(shown, prefix_span(table_prefix(found.database_id, found.table_id)))
-    return max(whole, (_relation_size(shown, oid) or 0) + (_indexes_size(shown, oid) or 0))
+        return _relation_size(view, oid)
+    whole = _within(view, prefix_span(table_prefix(found.database_id, found.table_id)))
+    return max(whole, (_relation_size(view, oid) or 0) + (_indexes_size(view, oid) or 0))
 
 
-def _database_size(shown: CatalogView, found: int | str) -> int:
-    database = shown.catalog.database(found) if isinstance(found, str) else shown.catalog.descriptor("database", descriptor_id(found))
+def _database_size(view: CatalogView, found: int | str) -> int:
+    database = view.catalog.database(found) if isinstance(found, str) else view.catalog.descriptor("database", descriptor_id(found))
     if not isinstance(database, DatabaseDescriptor):
         raise InvalidCatalogNameError(f'database "{found}" does not exist')
-    if not shown.access.has_role(READ_ALL_STATS):
-        shown.access.check_database(database)
-    tables = shown.catalog.tables(database.database_id)
-    rows = [
-        _within(shown, prefix_span(table_prefix(table.database_id, table.table_id))) or estimated_bytes(shown, table) for table in tables
-    ]
+    if not view.access.has_role(READ_ALL_STATS):
+        view.access.check_database(database)
+    tables = view.catalog.tables(database.database_id)
+    rows = [_within(view, prefix_span(table_prefix(table.database_id, table.table_id))) or estimated_bytes(view, table) for table in tables]
     return sum(rows) + len(msgspec.msgpack.encode((database, tables)))
 
 
-def _tablespace_size(shown: CatalogView, found: int | str) -> int:
+def _tablespace_size(view: CatalogView, found: int | str) -> int:
     if isinstance(found, str) and found != "pg_default":
         raise UndefinedObjectError(f'tablespace "{found}" does not exist')
     oid = DEFAULT_TABLESPACE_OID if isinstance(found, str) else found
-    if oid != DEFAULT_TABLESPACE_OID and not shown.access.has_role(READ_ALL_STATS):
+    if oid != DEFAULT_TABLESPACE_OID and not view.access.has_role(READ_ALL_STATS):
         raise InsufficientPrivilegeError(f"permission denied for tablespace with OID {oid}")
-    return sum(size for _, size in shown.range_sizes)
+    return sum(size for _, size in view.range_sizes)
 
 
 SIZE_FUNCTIONS: dict[str, Callable[..., Any]] = {

@@ -22,24 +22,24 @@ from dsdb.sql.types.type_ids import short_name
 class VisibleDatabase:
     """The database that the tables show."""
 
-    def __init__(self, shown: CatalogView) -> None:
-        self.shown = shown
-        self.catalog: Catalog = shown.catalog
-        self.database_id = shown.database_id
-        self.name = shown.database.name
-        self.access = shown.access
-        self.display = shown.display()
+    def __init__(self, view: CatalogView) -> None:
+        self.view = view
+        self.catalog: Catalog = view.catalog
+        self.database_id = view.database_id
+        self.name = view.database.name
+        self.access = view.access
+        self.display = view.display()
 
     @cached_property
     def schemas(self) -> dict[str, int]:
         """The id of each schema's owner, by name."""
         owners = {found.name: found.owner_id for found in users_own(self.catalog, self.database_id, self.catalog.schemas(self.database_id))}
-        return owners | ({PUBLIC_SCHEMA: self.shown.public_owner_id} if self.shown.database.has_public else {})
+        return owners | ({PUBLIC_SCHEMA: self.view.public_owner_id} if self.view.database.has_public else {})
 
     @cached_property
     def tables(self) -> list[TableDescriptor]:
         """The listed tables and views that the user may see."""
-        return [found for found in self.shown.tables() if not is_virtual(found) and self._may_see(found)]
+        return [found for found in self.view.tables() if not is_virtual(found) and self._may_see(found)]
 
     @cached_property
     def sequences(self) -> list[SequenceDescriptor]:
@@ -71,19 +71,19 @@ def yes_or_no(value: bool) -> str:
     return "YES" if value else "NO"
 
 
-def type_names(shown: VisibleDatabase, type_: SqlType) -> tuple[str, str, str]:
+def type_names(database: VisibleDatabase, type_: SqlType) -> tuple[str, str, str]:
     """Return data_type, udt_schema and udt_name."""
     named = named_type(type_)
     if named is None and (extension := (type_.element or type_).definition.extension) is not None:
-        place = shown.display.names.extension_schema(extension) or PG_CATALOG
+        place = database.display.names.extension_schema(extension) or PG_CATALOG
         # PostgreSQL names the types of pg_catalog.  An extension that was never created looks as it would in its usual schema.
-        members = shown.catalog.members(shown.database_id) if place == PG_CATALOG else ()
+        members = database.catalog.members(database.database_id) if place == PG_CATALOG else ()
         is_created_there = any(isinstance(each, ExtensionDescriptor) and each.name == extension for each in members)
         name = short_name(type_) if is_created_there else "USER-DEFINED"
         return "ARRAY" if type_.is_array else name, place, short_name(type_)
     if named is None:
         return "ARRAY" if type_.is_array else type_.general_name, PG_CATALOG, short_name(type_)
-    schema = shown.catalog.schema_by_id(named.schema_id)
+    schema = database.catalog.schema_by_id(named.schema_id)
     place = PUBLIC_SCHEMA if schema is None else schema.name
     return ("ARRAY", place, array_name(named.name)) if type_.is_array and type_.domain is None else ("USER-DEFINED", place, named.name)
 

@@ -19,35 +19,35 @@ _DEFAULTS = {kind: tuple(rights.split("/")) for kind, rights in (item.split(":")
 """By kind of object: the rights of everybody, and those of the owner."""
 
 
-def default_list(shown: CatalogView, kind: str, owner: int) -> tuple[str, ...]:
+def default_list(view: CatalogView, kind: str, owner: int) -> tuple[str, ...]:
     """Return the list of an object without one.  kind: as acldefault() takes it, such as r for a table."""
     if kind not in _DEFAULTS:
         raise InvalidTextError(f'unrecognized object type abbreviation: "{kind}"')
-    name = write_object(shown, "regrole", owner)
+    name = write_object(view, "regrole", owner)
     everybody, own = _DEFAULTS[kind]
     return tuple([f"{grantee}={rights}/{name}" for grantee, rights in (("", everybody), (name, own)) if rights])
 
 
-def list_item(shown: CatalogView, grantee: int, grantor: int, right: str, is_grantable: bool) -> str:
+def list_item(view: CatalogView, grantee: int, grantor: int, right: str, is_grantable: bool) -> str:
     """Answer makeaclitem().  grantee: 0 for PUBLIC.  Raises InvalidParameterError."""
     letter = next((each for each, name in _RIGHTS.items() if name == {"TEMP": "TEMPORARY"}.get(right.upper(), right.upper())), None)
     if letter is None:
         raise InvalidParameterError(f'unrecognized privilege type: "{right}"')
-    to, by = (write_object(shown, "regrole", oid) if oid else "" for oid in (grantee, grantor))
+    to, by = (write_object(view, "regrole", oid) if oid else "" for oid in (grantee, grantor))
     return f"{to}={letter}{'*' * is_grantable}/{by or 0}"
 
 
-def listed_rights(shown: CatalogView, items: Sequence[str | None]) -> tuple[str, ...]:
+def listed_rights(view: CatalogView, items: Sequence[str | None]) -> tuple[str, ...]:
     """Return each single right as `grantor,grantee,right,whether it can be passed on`, with oids."""
-    return tuple([right for item in items if item is not None for right in _rights(shown, item)])
+    return tuple([right for item in items if item is not None for right in _rights(view, item)])
 
 
-def _rights(shown: CatalogView, item: str) -> Iterator[str]:
+def _rights(view: CatalogView, item: str) -> Iterator[str]:
     grantee, _, rest = item.rpartition("=")
     letters, _, grantor = rest.partition("/")
     if not grantor or any(letter not in _RIGHTS and letter != "*" for letter in letters):
         raise InvalidTextError(f'invalid access control list item: "{item}"')
-    to, by = (read_object(shown, "regrole", name) if name else 0 for name in (grantee, grantor))
+    to, by = (read_object(view, "regrole", name) if name else 0 for name in (grantee, grantor))
     for letter, following in zip(letters, f"{letters[1:]} "):
         if letter != "*":
             yield f"{by},{to},{_RIGHTS[letter]},{following == '*'}"
@@ -57,8 +57,8 @@ _LETTERS = {right: letter for letter, name in _RIGHTS.items() if (right := Right
 """In the order in which PostgreSQL writes them."""
 
 
-def shown_list(
-    shown: CatalogView, kind: str, owner_id: int, grants: Sequence[Grant], column_id: int = 0, *, is_always: bool = False
+def access_list(
+    view: CatalogView, kind: str, owner_id: int, grants: Sequence[Grant], column_id: int = 0, *, is_always: bool = False
 ) -> tuple[str, ...] | None:
     """Return the list of an object, or of one of its columns; None if it is the default one.
 
@@ -68,26 +68,26 @@ def shown_list(
     kept = [grant for grant in in_order_of_granting(grants) if grant.column_id == column_id]
     if not kept and not is_always:
         return None
-    owner = shown.role_text(owner_id)
+    owner = view.role_text(owner_id)
     # The owner has all rights on the object, so a grant to itself adds only options.  A column's list has no such first item.
     own = [] if column_id else [grant for grant in kept if grant.role_id == owner_id and grant.grantor_id in (OWNER_ID, owner_id)]
     options = {letter for grant in own for right, letter in _LETTERS.items() if grant.grantable & right}
     letters = "".join([letter + "*" * (letter in options) for letter in _DEFAULTS[kind][1]])
     others = [grant for grant in kept if grant not in own]
-    items = [f"{shown.role_text(grant.role_id)}={_letters(grant)}/{_grantor(shown, grant, owner_id)}" for grant in others]
+    items = [f"{view.role_text(grant.role_id)}={_letters(grant)}/{_grantor(view, grant, owner_id)}" for grant in others]
     return tuple(items) if column_id else (f"{owner}={letters}/{owner}", *items)
 
 
-def object_list(shown: CatalogView, kind: str, held: CatalogObject) -> tuple[str, ...] | None:
-    """Do the same as `shown_list` for an object on which PUBLIC has rights by default.  As in PostgreSQL, these come first."""
-    if held.grants == held.FIRST_GRANTS:
+def object_list(view: CatalogView, kind: str, target: CatalogObject) -> tuple[str, ...] | None:
+    """Do the same as `access_list` for an object on which PUBLIC has rights by default.  As in PostgreSQL, these come first."""
+    if target.grants == target.FIRST_GRANTS:
         return None
-    owner_id = shown.database.owner_id if held.owner_id is None else held.owner_id
-    return tuple(sorted(shown_list(shown, kind, owner_id, held.grants, is_always=True) or (), key=lambda item: not item.startswith("=")))
+    owner_id = view.database.owner_id if target.owner_id is None else target.owner_id
+    return tuple(sorted(access_list(view, kind, owner_id, target.grants, is_always=True) or (), key=lambda item: not item.startswith("=")))
 
 
-def _grantor(shown: CatalogView, grant: Grant, owner_id: int) -> str:
-    return shown.role_text(owner_id if grant.grantor_id == OWNER_ID else grant.grantor_id)
+def _grantor(view: CatalogView, grant: Grant, owner_id: int) -> str:
+    return view.role_text(owner_id if grant.grantor_id == OWNER_ID else grant.grantor_id)
 
 
 def _letters(grant: Grant) -> str:

@@ -65,13 +65,13 @@ class Transactions(NamedTuple):
         return {pid: wait.blockers for pid, wait in self.waits.items()}
 
 
-async def open_transactions(shown: CatalogView) -> Transactions:
+async def open_transactions(view: CatalogView) -> Transactions:
     """Ask all nodes for their transactions, row locks and waits."""
-    cluster = shown.execution.services.cluster
+    cluster = view.execution.services.cluster
     infos, missing = await cluster.locks()
     other_waits, waits_missing = await cluster.waits()
     found, more_missing = await cluster.transactions()
-    warn(shown, [*missing, *waits_missing, *more_missing])
+    warn(view, [*missing, *waits_missing, *more_missing])
     by_pid = {process_id(info.node_id, info.session_id): info for info in found}
     pids: dict[bytes | int, int] = {info.attempt: pid for pid, info in by_pid.items() if info.attempt is not None}
     pids |= {party: party for wait in other_waits for party in (wait.waiter, *wait.blockers) if isinstance(party, int)}
@@ -100,34 +100,34 @@ def _row_waits(lock: RowLock) -> Iterator[tuple[int, Wait]]:
             yield pid, Wait("tuple", tuple(dict.fromkeys([other for other in conflicting if other != pid])))
 
 
-def warn(shown: CatalogView, sentences: Iterable[str]) -> None:
+def warn(view: CatalogView, sentences: Iterable[str]) -> None:
     """Tell the client once of each node whose rows are missing."""
     for notice in (Notice(sentence, "01000", "WARNING") for sentence in sentences):
-        if notice not in shown.execution.attempt.notices:
-            shown.execution.attempt.notices.append(notice)
+        if notice not in view.execution.attempt.notices:
+            view.execution.attempt.notices.append(notice)
 
 
-async def all_sessions(shown: CatalogView) -> list[SessionInfo]:
+async def all_sessions(view: CatalogView) -> list[SessionInfo]:
     """Ask all nodes for their sessions."""
-    found, missing = await shown.execution.services.cluster.sessions()
-    warn(shown, missing)
+    found, missing = await view.execution.services.cluster.sessions()
+    warn(view, missing)
     return found
 
 
-async def activity_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
+async def activity_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_activity."""
-    found, transactions = await all_sessions(shown), await open_transactions(shown)
-    ids = {database.name: object_oid(database.database_id) for database in (IMPLICIT_DATABASE, *shown.catalog.databases())}
-    viewer = Viewer(shown.execution)
+    found, transactions = await all_sessions(view), await open_transactions(view)
+    ids = {database.name: object_oid(database.database_id) for database in (IMPLICIT_DATABASE, *view.catalog.databases())}
+    viewer = Viewer(view.execution)
     return [
         {
             "datid": ids.get(info.database, 0),
             "datname": info.database,
             "pid": info.pid,
-            "usesysid": USER_OID if (role := shown.catalog.role(info.user)) is None else role_oid(role.role_id),
+            "usesysid": USER_OID if (role := view.catalog.role(info.user)) is None else role_oid(role.role_id),
             "usename": info.user,
             "application_name": info.application,
-            **(_activity_of(info, transactions) if viewer.is_own(info.user) else {"query": HIDDEN}),
+            **(_activity_of(info, transactions) if viewer.may_watch(info.user) else {"query": HIDDEN}),
         }
         for info in found
     ]
@@ -151,12 +151,12 @@ def _activity_of(info: SessionInfo, transactions: Transactions) -> Fields:
     }
 
 
-async def encryption_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
+async def encryption_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_ssl."""
-    viewer, rows = Viewer(shown.execution), list[Fields]()
-    for info in await all_sessions(shown):
+    viewer, rows = Viewer(view.execution), list[Fields]()
+    for info in await all_sessions(view):
         row, tls = dict[str, Datum](pid=info.pid), info.encryption
-        if viewer.is_own(info.user) and tls is not msgspec.UNSET:
+        if viewer.may_watch(info.user) and tls is not msgspec.UNSET:
             row["ssl"] = tls is not None
             if isinstance(tls, Encryption):
                 row |= {"version": tls.version, "cipher": tls.cipher, "bits": tls.bits, "client_dn": tls.subject, "issuer_dn": tls.issuer}
@@ -165,21 +165,21 @@ async def encryption_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     return rows
 
 
-async def kerberos_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
+async def kerberos_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_gssapi: no session uses it."""
-    return [{"pid": info.pid, "gss_authenticated": False, "encrypted": False} for info in await all_sessions(shown)]
+    return [{"pid": info.pid, "gss_authenticated": False, "encrypted": False} for info in await all_sessions(view)]
 
 
-async def statement_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
+async def statement_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_statements: the runs of each form of statement, summed over all nodes."""
-    infos, missing = await shown.execution.services.cluster.statements()
-    warn(shown, missing)
+    infos, missing = await view.execution.services.cluster.statements()
+    warn(view, missing)
     groups: dict[tuple[str, str, str], list[StatementInfo]] = {}
     for info in infos:
         groups.setdefault((info.user, info.database, info.statement), []).append(info)
-    viewer, rows = Viewer(shown.execution), list[Fields]()
+    viewer, rows = Viewer(view.execution), list[Fields]()
     for (user, database, form), group in groups.items():
-        role, found, is_own = shown.catalog.role(user), shown.catalog.database(database), viewer.is_own(user)
+        role, found, is_own = view.catalog.role(user), view.catalog.database(database), viewer.may_watch(user)
         calls, total_ms = sum(info.runs for info in group), sum(info.total_ms for info in group)
         rows.append(
             {
@@ -199,9 +199,9 @@ async def statement_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     return rows
 
 
-async def lock_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
+async def lock_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_locks: a row for each lock, and for each transaction that waits for one or for the end of a large transaction."""
-    transactions = await open_transactions(shown)
+    transactions = await open_transactions(view)
     ended: Fields = {"locktype": "transactionid", "mode": "ShareLock", "granted": False, "fastpath": False}
     rows = [ended | {"pid": pid} for pid, wait in transactions.waits.items() if wait.event == "transactionid"]
     for key, lock in transactions.locks.items():
@@ -211,12 +211,12 @@ async def lock_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
             place |= {"database": object_oid(database_id), "relation": object_oid(table_id)}
         for is_granted, lockers in ((True, lock.holders), (False, lock.waiting)):
             rows += [place | {"pid": pid, "mode": TUPLE_MODES[strength], "granted": is_granted} for pid, strength in lockers]
-    return rows + await _claim_rows(shown)
+    return rows + await _claim_rows(view)
 
 
-async def _claim_rows(shown: CatalogView) -> list[Fields]:
+async def _claim_rows(view: CatalogView) -> list[Fields]:
     """Return the rows of pg_locks for stored claims, and for schema changes that wait outside a queue, with the locks on their tables."""
-    services = shown.execution.services
+    services = view.execution.services
     queues = await read_queues(services.begin())
     found = [
         (claim.pid, Lock(target, claim.mode, claim.is_implicit), claim.is_granted) for target, queue in queues.items() for claim in queue

@@ -23,10 +23,10 @@ from dsdb.sql.session.context.counts import base_of
 _View = Callable[[CatalogView, Wanted], Awaitable[list[Fields]]]
 
 
-async def _reports(shown: CatalogView, *, has_tables: bool = False) -> list[NodeCounts]:
-    request = CountsRequest(database_id=shown.database.database_id if has_tables else None)
-    reports, missing = await shown.execution.services.cluster.counts(request)
-    warn(shown, missing)
+async def _reports(view: CatalogView, *, has_tables: bool = False) -> list[NodeCounts]:
+    request = CountsRequest(database_id=view.database.database_id if has_tables else None)
+    reports, missing = await view.execution.services.cluster.counts(request)
+    warn(view, missing)
     return reports
 
 
@@ -37,10 +37,10 @@ def _zeros(names: str) -> Fields:
 # ---- Databases ----
 
 
-async def _database_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
-    sessions, reports = Counter(info.database for info in await all_sessions(shown)), await _reports(shown)
-    started_us, stored = max([report.started_us for report in reports], default=0), shown.catalog.databases()
-    databases = stored if shown.database in stored else (*stored, shown.database)
+async def _database_rows(view: CatalogView, _: Wanted) -> list[Fields]:
+    sessions, reports = Counter(info.database for info in await all_sessions(view)), await _reports(view)
+    started_us, stored = max([report.started_us for report in reports], default=0), view.catalog.databases()
+    databases = stored if view.database in stored else (*stored, view.database)
     sums = {database.database_id: DatabaseCounts(database.database_id, started_us) for database in databases}
     for counts in [counts for report in reports for counts in report.databases if counts.database_id in sums]:
         sums[counts.database_id].add(counts)
@@ -74,34 +74,34 @@ def _work(counts: DatabaseCounts) -> Fields:
     }
 
 
-async def _conflict_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
+async def _conflict_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     none = _zeros("confl_tablespace confl_lock confl_snapshot confl_bufferpin confl_deadlock")
-    return [none | {"datid": object_oid(each.database_id), "datname": each.name} for each in shown.catalog.databases()]
+    return [none | {"datid": object_oid(each.database_id), "datname": each.name} for each in view.catalog.databases()]
 
 
 # ---- Tables, indexes and sequences ----
 
 
-def _tables(shown: CatalogView, wanted: Wanted) -> Iterator[TableDescriptor]:
-    found = shown.wanted_relations(wanted, "relid", "relname")
+def _tables(view: CatalogView, wanted: Wanted) -> Iterator[TableDescriptor]:
+    found = view.wanted_relations(wanted, "relid", "relname")
     return (table for table in found if isinstance(table, TableDescriptor) and not is_virtual(table) and not table.is_view)
 
 
-def _names(shown: CatalogView, relation: TableDescriptor | SequenceDescriptor) -> Fields:
-    return {"relid": relation_oid(relation), "schemaname": shown.schema_name(relation), "relname": relation.name}
+def _names(view: CatalogView, relation: TableDescriptor | SequenceDescriptor) -> Fields:
+    return {"relid": relation_oid(relation), "schemaname": view.schema_name(relation), "relname": relation.name}
 
 
-def _index_names(shown: CatalogView, found: Index) -> Fields:
-    return _names(shown, found.table) | {"indexrelid": found.oid, "indexrelname": found.index.name}
+def _index_names(view: CatalogView, found: Index) -> Fields:
+    return _names(view, found.table) | {"indexrelid": found.oid, "indexrelname": found.index.name}
 
 
-async def _counted_tables(shown: CatalogView, wanted: Wanted) -> Iterator[tuple[TableDescriptor, list[TableCounts]]]:
+async def _counted_tables(view: CatalogView, wanted: Wanted) -> Iterator[tuple[TableDescriptor, list[TableCounts]]]:
     """Return the tables, each with the counts of the nodes that have used it."""
     found: dict[int, list[TableCounts]] = {}
-    for report in await _reports(shown, has_tables=True):
+    for report in await _reports(view, has_tables=True):
         for counts in report.tables:
             found.setdefault(counts.table_id, []).append(counts)
-    return ((table, found.get(table.table_id, [])) for table in _tables(shown, wanted))
+    return ((table, found.get(table.table_id, [])) for table in _tables(view, wanted))
 
 
 def _sum(table: TableDescriptor, parts: Sequence[TableCounts]) -> TableCounts:
@@ -115,9 +115,9 @@ def _of_index(counts: TableCounts, found: Index) -> IndexCounts:
     return counts.indexes.get(PRIMARY if found.is_primary else found.index.index_id) or IndexCounts()
 
 
-def _uses(shown: CatalogView, table: TableDescriptor, counts: TableCounts) -> Fields:
-    indexes = [_of_index(counts, found) for found in shown.indexes_of(table)]
-    return _names(shown, table) | {
+def _uses(view: CatalogView, table: TableDescriptor, counts: TableCounts) -> Fields:
+    indexes = [_of_index(counts, found) for found in view.indexes_of(table)]
+    return _names(view, table) | {
         "seq_scan": counts.scans,
         "seq_tup_read": counts.scanned_rows,
         "idx_scan": sum([index.scans for index in indexes]) if indexes else None,
@@ -129,10 +129,10 @@ def _uses(shown: CatalogView, table: TableDescriptor, counts: TableCounts) -> Fi
     }
 
 
-async def _table_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
+async def _table_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
     rows: list[Fields] = []
-    for table, parts in await _counted_tables(shown, wanted):
-        counts, known = _sum(table, parts), shown.execution.services.statistics.peek(table)
+    for table, parts in await _counted_tables(view, wanted):
+        counts, known = _sum(table, parts), view.execution.services.statistics.peek(table)
         since = [part for part in parts if part.base == base_of(table, known)]
         estimates: Fields = {
             "n_live_tup": max((0 if known is None else known.rows) + sum([part.added for part in since]), 0),
@@ -142,59 +142,59 @@ async def _table_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
             "analyze_count": counts.analyzes,
             "autoanalyze_count": counts.renewals,
         }
-        rows.append(_uses(shown, table, counts) | estimates | _zeros("vacuum_count autovacuum_count"))
+        rows.append(_uses(view, table, counts) | estimates | _zeros("vacuum_count autovacuum_count"))
     return rows
 
 
-async def _transaction_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
-    transaction = shown.execution.session.transaction
+async def _transaction_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
+    transaction = view.execution.session.transaction
     known = {} if transaction is None else transaction.counts
-    return [_uses(shown, table, known.get(table.table_id) or _sum(table, ())) for table in _tables(shown, wanted)]
+    return [_uses(view, table, known.get(table.table_id) or _sum(table, ())) for table in _tables(view, wanted)]
 
 
-async def _index_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
+async def _index_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
     rows: list[Fields] = []
-    for table, parts in await _counted_tables(shown, wanted):
+    for table, parts in await _counted_tables(view, wanted):
         counts = _sum(table, parts)
-        for found in shown.indexes_of(table):
+        for found in view.indexes_of(table):
             own = _of_index(counts, found)
-            rows.append(_index_names(shown, found) | {"idx_scan": own.scans, "idx_tup_read": own.entries, "idx_tup_fetch": own.rows})
+            rows.append(_index_names(view, found) | {"idx_scan": own.scans, "idx_tup_read": own.entries, "idx_tup_fetch": own.rows})
     return rows
 
 
-async def _table_page_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
-    return [_names(shown, table) for table in _tables(shown, wanted)]
+async def _table_page_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
+    return [_names(view, table) for table in _tables(view, wanted)]
 
 
-async def _index_page_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
-    return [_index_names(shown, found) for table in _tables(shown, wanted) for found in shown.indexes_of(table)]
+async def _index_page_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
+    return [_index_names(view, found) for table in _tables(view, wanted) for found in view.indexes_of(table)]
 
 
-async def _sequence_page_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
-    return [_names(shown, found) for found in shown.wanted_relations(wanted, "relid", "relname") if isinstance(found, SequenceDescriptor)]
+async def _sequence_page_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
+    return [_names(view, found) for found in view.wanted_relations(wanted, "relid", "relname") if isinstance(found, SequenceDescriptor)]
 
 
 # ---- Progress ----
 
 
-async def _progress_rows(commands: Sequence[Command], shown: CatalogView, _: Wanted) -> list[Fields]:
+async def _progress_rows(commands: Sequence[Command], view: CatalogView, _: Wanted) -> list[Fields]:
     """Return the running commands of some kinds.  As in PostgreSQL, a user sees no details of those of others."""
-    running = [progress for report in await _reports(shown) for progress in report.running if progress.command in commands]
-    viewer, sees_all = Viewer(shown.execution), shown.access.has_role(READ_ALL_STATS)
-    own = {info.pid for info in await all_sessions(shown) if viewer.is_own(info.user)} if running and not sees_all else set()
+    running = [progress for report in await _reports(view) for progress in report.running if progress.command in commands]
+    viewer, sees_all = Viewer(view.execution), view.access.has_role(READ_ALL_STATS)
+    own = {info.pid for info in await all_sessions(view) if viewer.may_watch(info.user)} if running and not sees_all else set()
     rows: list[Fields] = []
     for progress in running:
-        database = shown.catalog.database(progress.database)
+        database = view.catalog.database(progress.database)
         oid = None if database is None else object_oid(database.database_id)
         place: Fields = {"pid": progress.pid, "datid": oid, "datname": progress.database}
-        rows.append(place | _details(shown, progress) if sees_all or progress.pid in own else place)
+        rows.append(place | _details(view, progress) if sees_all or progress.pid in own else place)
     return rows
 
 
-def _details(shown: CatalogView, progress: Progress) -> Fields:
+def _details(view: CatalogView, progress: Progress) -> Fields:
     """Return the columns of all three views of progress."""
-    table = shown.catalog.table_by_id(progress.table_id)
-    known = None if table is None else shown.execution.services.statistics.peek(table)
+    table = view.catalog.table_by_id(progress.table_id)
+    known = None if table is None else view.execution.services.statistics.peek(table)
     # An index outside a transaction block is in the catalogue during its build, which blocks no writer.
     index_oid = 0 if table is None else index_oids(table).get(progress.index_id, 0)
     return _zeros(_ABSENT_PARTS) | {
@@ -219,8 +219,8 @@ _ABSENT_PARTS = """
 
 
 def _one_row(row: Fields) -> _View:
-    async def rows(shown: CatalogView, _: Wanted) -> list[Fields]:
-        return [row | {"stats_reset": shown.execution.services.started_us}]
+    async def rows(view: CatalogView, _: Wanted) -> list[Fields]:
+        return [row | {"stats_reset": view.execution.services.started_us}]
 
     return rows
 

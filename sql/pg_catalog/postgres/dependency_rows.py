@@ -6,7 +6,7 @@
 `e`: it is a member of an extension.
 
 Invariants:
-- They show the graph by which DROP goes (`dsdb.sql.ddl.objects`), and add the objects that only PostgreSQL's catalogue has.
+- They show the graph that DROP follows (`dsdb.sql.ddl.graph`), and add the objects that only PostgreSQL's catalogue has.
 - No object of a user is listed as depending on a built-in object, as in PostgreSQL.
 """
 
@@ -28,7 +28,7 @@ from dsdb.sql.pg_catalog.postgres.relation_rows import parent_index
 from dsdb.sql.pg_catalog.postgres.server_rows import members_of
 from dsdb.sql.types.sql_type import array_of
 
-Dependency = tuple[Address, Address, str]
+_Edge = tuple[Address, Address, str]
 """The dependent object, the one that it needs, and the letter of their relationship."""
 
 
@@ -38,90 +38,90 @@ def _fields(address: Address, prefix: str = "") -> Fields:
     return {f"{prefix}classid": table_id, f"{prefix}objid": address.oid, f"{prefix}objsubid": address.column}
 
 
-def _shown_objects(shown: CatalogView) -> Iterator[tuple[CatalogObject, Address]]:
-    for each in shown.objects():
+def _shown_objects(view: CatalogView) -> Iterator[tuple[CatalogObject, Address]]:
+    for each in view.objects():
         if (address := each.address) is not None:
             yield each, address
 
 
-def dependency_rows(shown: CatalogView) -> Rows:
+def dependency_rows(view: CatalogView) -> Rows:
     """Yield pg_depend."""
-    extensions = shown.extensions if shown.has_others else []
+    extensions = view.extensions if view.lists_non_relations else []
     found = [(Address(*member), each.address, "e") for each in extensions for member in members_of(each.extension)]
-    for each, own in _shown_objects(shown):
-        found += [(own, needed, strength) for needed, strength in _needs(shown, each)]
-        found += _of_postgres(shown, each, own)
+    for each, own in _shown_objects(view):
+        found += [(own, needed, deptype) for needed, deptype in _needs(view, each)]
+        found += _of_postgres(view, each, own)
     for dependent, needed, kind in dict.fromkeys(found):
         yield _fields(dependent) | _fields(needed, "ref") | {"deptype": kind}
 
 
-def _needs(shown: CatalogView, each: CatalogObject) -> Iterator[tuple[Address, str]]:
+def _needs(view: CatalogView, each: CatalogObject) -> Iterator[tuple[Address, str]]:
     """Yield what an object needs: of a table, the columns in place of the whole, if it uses any."""
     covered: set[tuple[int, bool]] = set()
     for need in each.needed_columns():
-        table = shown.catalog.table_by_id(need.object_id)
+        table = view.catalog.table_by_id(need.object_id)
         if table is not None and (column := column_address(table, need.column_id)) is not None:
-            covered.add((need.object_id, need.strength == NORMAL))
-            yield column, need.strength
+            covered.add((need.object_id, need.deptype == NORMAL))
+            yield column, need.deptype
     for need in each.needs():
-        needed = shown.object(need.object_id)
+        needed = view.object(need.object_id)
         if need.type is not None:
-            yield Address("pg_type", type_oid(need.type)), need.strength
-        elif need.strength != INTERNAL and (need.object_id, need.strength == NORMAL) not in covered and needed and needed.address:
-            yield needed.address, need.strength
+            yield Address("pg_type", type_oid(need.type)), need.deptype
+        elif need.deptype != INTERNAL and (need.object_id, need.deptype == NORMAL) not in covered and needed and needed.address:
+            yield needed.address, need.deptype
 
 
-def _of_postgres(shown: CatalogView, each: CatalogObject, own: Address) -> Iterator[Dependency]:
+def _of_postgres(view: CatalogView, each: CatalogObject, own: Address) -> Iterator[_Edge]:
     """Yield the dependencies of an object that only PostgreSQL has, such as those of its array type."""
-    if (type_ := shown.names.type_by_id(each.object_id) if own.table == "pg_type" or isinstance(each, Table) else None) is not None:
+    if (type_ := view.names.type_by_id(each.object_id) if own.table == "pg_type" or isinstance(each, Table) else None) is not None:
         named, relation = Address("pg_type", type_oid(type_)), Address("pg_class", object_oid(each.object_id))
         yield Address("pg_type", type_oid(array_of(type_))), named, INTERNAL
         if type_.row_type_id == each.object_id:
             yield (named, relation, INTERNAL) if isinstance(each, Table) else (relation, named, INTERNAL)
     match each:
-        case Routine() if each.held.language != "sql" and each.held.aggregate is None:
-            yield own, Address("pg_language", LANGUAGE_OIDS[each.held.language]), NORMAL
+        case Routine() if each.desc.language != "sql" and each.desc.aggregate is None:
+            yield own, Address("pg_language", LANGUAGE_OIDS[each.desc.language]), NORMAL
         case Routine():
-            for table_id, name in conflict_targets(each.held):
-                table = shown.catalog.table_by_id(table_id)
+            for table_id, name in conflict_targets(each.desc):
+                table = view.catalog.table_by_id(table_id)
                 for index in () if table is None else (table.primary, *table.indexes):
                     if table is not None and index.name == name:
                         yield own, Address("pg_constraint", index_oid(table, index)), NORMAL
         case Index() if own.table == "pg_constraint":
             yield Address("pg_class", own.oid), own, INTERNAL
-        case Index() if len(each.held.expressions) == len(each.held.columns) and not each.held.stored:
+        case Index() if len(each.desc.expressions) == len(each.desc.columns) and not each.desc.stored:
             yield own, Address("pg_class", relation_oid(each.table)), AUTOMATIC
-        case ForeignKey() if (key := parent_index(shown, each.held)[1]) is not None:
+        case ForeignKey() if (key := parent_index(view, each.desc)[1]) is not None:
             yield own, Address("pg_class", key.oid), NORMAL
         case ViewQuery():
-            yield from ((own, Address("pg_class", relation_oid(each.table)), strength) for strength in (INTERNAL, NORMAL))
-            for keyed in tables_of_needed_keys(each.table, shown.catalog, shown.execution.session):
+            yield from ((own, Address("pg_class", relation_oid(each.table)), deptype) for deptype in (INTERNAL, NORMAL))
+            for keyed in tables_of_needed_keys(each.table, view.catalog, view.execution.session):
                 yield own, Address("pg_constraint", index_oid(keyed, keyed.primary)), NORMAL
 
 
-def rule_rows(shown: CatalogView) -> Rows:
+def rule_rows(view: CatalogView) -> Rows:
     """Yield pg_rewrite: each view has the one rule that PostgreSQL would run for it."""
-    for view in shown.tables():
-        if view.query is not None:
-            names: Fields = {"oid": rule_oid(view), "rulename": "_RETURN", "ev_class": relation_oid(view)}
+    for relation in view.tables():
+        if relation.query is not None:
+            names: Fields = {"oid": rule_oid(relation), "rulename": "_RETURN", "ev_class": relation_oid(relation)}
             yield {**names, "ev_type": "1", "ev_enabled": "O", "is_instead": True}
 
 
-def role_dependency_rows(shown: CatalogView) -> Rows:
+def role_dependency_rows(view: CatalogView) -> Rows:
     """Yield pg_shdepend for this database: the objects that a role owns (o), has rights on (a), or has policies for (r)."""
-    databases = [(each, each.address) for each in Database.every(shown.place)] if shown.has_others else []
-    for each, own in (*databases, *_shown_objects(shown)):
+    databases = [(each, each.address) for each in Database.every(view.place)] if view.lists_non_relations else []
+    for each, own in (*databases, *_shown_objects(view)):
         assert own is not None, each.name
-        database = 0 if isinstance(each, Database) else object_oid(shown.database_id)
+        database = 0 if isinstance(each, Database) else object_oid(view.database_id)
         for dependent, role_id, kind in dict.fromkeys(_roles_of(each, own)):
             if role_id > ROOT_ID:  # the others cannot be dropped
                 yield _fields(dependent) | _fields(Address("pg_authid", role_oid(role_id)), "ref") | {"dbid": database, "deptype": kind}
 
 
 def _roles_of(each: CatalogObject, own: Address) -> Iterator[tuple[Address, int, str]]:
-    if each.owner_id is not None and (each.is_owned_alone or not isinstance(each, PublicSchema)):
+    if each.owner_id is not None and (each.has_own_owner or not isinstance(each, PublicSchema)):
         yield own, each.owner_id, "o"
     for grant in each.grants:
         if grant.role_id != each.owner_id:
-            yield (column_address(each.held, grant.column_id) if isinstance(each, Table) else None) or own, grant.role_id, "a"
+            yield (column_address(each.desc, grant.column_id) if isinstance(each, Table) else None) or own, grant.role_id, "a"
     yield from ((own, role_id, "r") for role_id in each.named_roles())

@@ -17,7 +17,6 @@ from dsdb.sql.ddl.routines.built_in import COMPARISONS, FUNCTION_ENTRIES, OPERAT
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.general import ORDERED_SETS
 from dsdb.sql.pg_catalog.catalog_view import PG_CATALOG_OID, CatalogView, Fields, Rows
-from dsdb.sql.pg_catalog.postgres.type_rows import PG_CATALOG_OID
 from dsdb.sql.types.sql_type import SqlType
 
 _FUNCTION_OIDS = {entry.overload.key: entry.oid for entry in FUNCTION_ENTRIES}
@@ -31,14 +30,14 @@ _STRATEGIES = {"btree": ("<", "<=", "=", ">=", ">"), "hash": ("=",)}
 _FIRST_MEMBER_OID = 14_500
 
 
-def aggregate_rows(shown: CatalogView) -> Rows:
+def aggregate_rows(view: CatalogView) -> Rows:
     """Yield pg_aggregate."""
     usual: Fields = {"aggkind": "n", "aggfinalmodify": "r", "aggmfinalmodify": "r"}
     for entry in FUNCTION_ENTRIES:
         if entry.overload.kind is FunctionKind.AGGREGATE:
             own: Fields = {"aggkind": "o", "aggnumdirectargs": len(entry.arguments) - 1} if entry.name in ORDERED_SETS else {}
             yield usual | own | {"aggfnoid": entry.oid}
-    for each in shown.members(RoutineDescriptor):
+    for each in view.members(RoutineDescriptor):
         if each.aggregate is not None:
             yield usual | _of_aggregate(each, each.aggregate)
 
@@ -68,14 +67,14 @@ def _of_implementation(own: Implementation, start: str) -> Fields:
     return {start + name: value for name, value in fields.items()}
 
 
-def operator_rows(shown: CatalogView) -> Rows:
+def operator_rows(view: CatalogView) -> Rows:
     """Yield pg_operator."""
     for oid, each in OPERATORS.items():
         place: Fields = {"oid": oid, "oprname": each.symbol, "oprnamespace": PG_CATALOG_OID, "oprowner": ROOT_OID}
         for column, symbol in zip(("oprcom", "oprnegate"), COMPARISONS.get(each.symbol, ())):
             place[column] = _OPERATOR_OIDS.get((symbol, each.left, each.right), 0) if each.left == each.right else 0
         yield place | {"oprkind": "b" if each.left else "l", "oprleft": each.left, "oprright": each.right, "oprresult": each.result}
-    yield from (_of_operator(each) for each in shown.members(OperatorDescriptor))
+    yield from (_of_operator(each) for each in view.members(OperatorDescriptor))
 
 
 def _of_operator(operator: OperatorDescriptor) -> Fields:

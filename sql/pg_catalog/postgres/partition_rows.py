@@ -15,13 +15,13 @@ from dsdb.sql.types.type_ids import type_modifier
 from dsdb.storage.datum import Datum
 
 
-def partitioned_table_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
+def partitioned_table_rows(view: CatalogView) -> Iterator[dict[str, Datum]]:
     """Yield pg_partitioned_table."""
-    for table in shown.tables():
+    for table in view.tables():
         if (key := table.partition_key) is None:
             continue
-        numbers, display = attribute_numbers(table), shown.display()
-        defaults = [relation_oid(each) for each in shown.catalog.partitions(table.table_id) if bound_of(each).is_default]
+        numbers, display = attribute_numbers(table), view.display()
+        defaults = [relation_oid(each) for each in view.catalog.partitions(table.table_id) if bound_of(each).is_default]
         method = "hash" if key.strategy is PartitionStrategy.HASH else "btree"
         classes = [OPERATOR_CLASSES.get((method, default_class(type_, method))) for type_ in table.partition_types()]
         yield {
@@ -36,85 +36,85 @@ def partitioned_table_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
         }
 
 
-def inheritance_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
+def inheritance_rows(view: CatalogView) -> Iterator[dict[str, Datum]]:
     """Yield pg_inherits: partitions, and their indexes that belong to one of the parent."""
-    for table in [each for each in shown.tables() if each.partition_of is not None]:
-        for oid in (relation_oid(table), *[each.oid for each in shown.indexes_of(table)]):
-            if parent := parent_oid(shown, oid):
+    for table in [each for each in view.tables() if each.partition_of is not None]:
+        for oid in (relation_oid(table), *[each.oid for each in view.indexes_of(table)]):
+            if parent := parent_oid(view, oid):
                 yield {"inhrelid": oid, "inhparent": parent, "inhseqno": 1, "inhdetachpending": False}
 
 
-def parent_of(shown: CatalogView, table: TableDescriptor) -> TableDescriptor | None:
+def parent_of(view: CatalogView, table: TableDescriptor) -> TableDescriptor | None:
     """Return the table that a table is a partition of."""
-    return None if table.partition_of is None else shown.catalog.table_by_id(table.partition_of.parent_id)
+    return None if table.partition_of is None else view.catalog.table_by_id(table.partition_of.parent_id)
 
 
-def parent_oid(shown: CatalogView, oid: int) -> int:
+def parent_oid(view: CatalogView, oid: int) -> int:
     """Return the oid of the table or index that another is a partition of, or 0."""
-    index = shown.index(oid)
-    table = shown.relation(oid) if index is None else index.table
-    parent = parent_of(shown, table) if isinstance(table, TableDescriptor) else None
+    index = view.index(oid)
+    table = view.relation(oid) if index is None else index.table
+    parent = parent_of(view, table) if isinstance(table, TableDescriptor) else None
     if parent is None or index is None:
         return 0 if parent is None else relation_oid(parent)
-    return next((each.oid for each in shown.indexes_of(parent) if each.index.name == index.index.parent_index), 0)
+    return next((each.oid for each in view.indexes_of(parent) if each.index.name == index.index.parent_index), 0)
 
 
-def partition_oids(shown: CatalogView, oid: int) -> list[int] | None:
+def partition_oids(view: CatalogView, oid: int) -> list[int] | None:
     """Return the oids of the direct partitions of a table or index; None unless it is partitioned."""
-    index = shown.index(oid)
-    table = shown.relation(oid) if index is None else index.table
+    index = view.index(oid)
+    table = view.relation(oid) if index is None else index.table
     if not isinstance(table, TableDescriptor) or table.partition_key is None:
         return None
-    partitions = shown.catalog.partitions(table.table_id)
+    partitions = view.catalog.partitions(table.table_id)
     if index is None:
         return list(map(relation_oid, partitions))
-    return [each.oid for partition in partitions for each in shown.indexes_of(partition) if each.index.parent_index == index.index.name]
+    return [each.oid for partition in partitions for each in view.indexes_of(partition) if each.index.parent_index == index.index.name]
 
 
-def partition_class(shown: CatalogView, table: TableDescriptor) -> dict[str, Datum]:
+def partition_class(view: CatalogView, table: TableDescriptor) -> dict[str, Datum]:
     """Return the columns of pg_class in which a partitioned table or a partition differs from other tables."""
     found: dict[str, Datum] = {}
     if table.partition_key is not None:
-        found |= {"relkind": "p", "relam": 0, "relfilenode": 0, "relhassubclass": bool(shown.catalog.partitions(table.table_id))}
-    if (parent := parent_of(shown, table)) is not None:
-        shown.display()  # the text depends on the session's formats
+        found |= {"relkind": "p", "relam": 0, "relfilenode": 0, "relhassubclass": bool(view.catalog.partitions(table.table_id))}
+    if (parent := parent_of(view, table)) is not None:
+        view.display()  # the text depends on the session's formats
         found |= {"relispartition": True, "relpartbound": bound_text(table, parent)}
     return found
 
 
-def _ancestors(shown: CatalogView, oid: int) -> tuple[int, ...]:
+def _ancestors(view: CatalogView, oid: int) -> tuple[int, ...]:
     """Return a partitioned relation or a partition, and those above it; none for other relations."""
     found = [oid]
-    while parent := parent_oid(shown, found[-1]):
+    while parent := parent_oid(view, found[-1]):
         found.append(parent)
-    return tuple(found) if len(found) > 1 or partition_oids(shown, oid) is not None else ()
+    return tuple(found) if len(found) > 1 or partition_oids(view, oid) is not None else ()
 
 
-def _tree_column(shown: CatalogView, oid: int, place: int) -> tuple[int | None, ...]:
+def _tree_column(view: CatalogView, oid: int, place: int) -> tuple[int | None, ...]:
     """Return one column of pg_partition_tree()."""
-    levels, rows = [(oid, 0)] if _ancestors(shown, oid) else [], []
+    levels, rows = [(oid, 0)] if _ancestors(view, oid) else [], []
     for member, level in levels:
-        below = partition_oids(shown, member)
-        rows.append((member, parent_oid(shown, member) or None, int(below is None), level))
+        below = partition_oids(view, member)
+        rows.append((member, parent_oid(view, member) or None, int(below is None), level))
         levels += [(each, level + 1) for each in below or ()]
     return tuple([row[place] for row in rows])
 
 
-def _key_definition(shown: CatalogView, oid: int) -> str | None:
-    table = shown.relation(oid)
-    return partition_key_text(table, shown.display()) if isinstance(table, TableDescriptor) and table.partition_key else None
+def _key_definition(view: CatalogView, oid: int) -> str | None:
+    table = view.relation(oid)
+    return partition_key_text(table, view.display()) if isinstance(table, TableDescriptor) and table.partition_key else None
 
 
-def _constraint_definition(shown: CatalogView, oid: int) -> str | None:
-    table = shown.relation(oid)
+def _constraint_definition(view: CatalogView, oid: int) -> str | None:
+    table = view.relation(oid)
     if not isinstance(table, TableDescriptor):
         return None
-    return bounds_condition(table, shown.catalog, shown.display(), lambda type_: shown.type_text(type_oid(type_), type_modifier(type_)))
+    return bounds_condition(table, view.catalog, view.display(), lambda type_: view.type_text(type_oid(type_), type_modifier(type_)))
 
 
-def _leaf_oid(shown: CatalogView, table_id: int, *values: Datum) -> int | None:
-    table = shown.catalog.table_by_id(table_id)
-    tree = None if table is None else partition_tree(table, shown.catalog)
+def _leaf_oid(view: CatalogView, table_id: int, *values: Datum) -> int | None:
+    table = view.catalog.table_by_id(table_id)
+    tree = None if table is None else partition_tree(table, view.catalog)
     return None if tree is None else relation_oid(tree.descend(values))
 
 
@@ -124,6 +124,6 @@ PARTITION_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "PARTITION_TREE": _tree_column,
     "pg_get_partition_constraintdef": _constraint_definition,
     "pg_get_partkeydef": _key_definition,
-    "pg_partition_root": lambda shown, oid: next(reversed(_ancestors(shown, oid)), None),
+    "pg_partition_root": lambda view, oid: next(reversed(_ancestors(view, oid)), None),
 }
 """By name."""

@@ -20,9 +20,9 @@ from dsdb.sql.types.builtin.pg_lsn import lsn_text
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
 
 
-def publication_rows(shown: CatalogView) -> Rows:
+def publication_rows(view: CatalogView) -> Rows:
     """Yield pg_publication."""
-    for each in shown.catalog.publications(shown.database_id):
+    for each in view.catalog.publications(view.database_id):
         yield {
             "oid": object_oid(each.publication_id),
             "pubname": each.name,
@@ -33,76 +33,76 @@ def publication_rows(shown: CatalogView) -> Rows:
         }
 
 
-def listed_schema_rows(shown: CatalogView) -> Rows:
+def listed_schema_rows(view: CatalogView) -> Rows:
     """Yield pg_publication_namespace."""
-    for each in PublicationSchema.every(shown.place):
-        yield {"oid": each.oid, "pnpubid": object_oid(each.publication.object_id), "pnnspid": schema_oid(each.held.schema_id)}
+    for each in PublicationSchema.every(view.place):
+        yield {"oid": each.oid, "pnpubid": object_oid(each.publication.object_id), "pnnspid": schema_oid(each.desc.schema_id)}
 
 
-def listed_table_rows(shown: CatalogView) -> Rows:
+def listed_table_rows(view: CatalogView) -> Rows:
     """Yield pg_publication_rel."""
-    for each in PublicationTable.every(shown.place):
+    for each in PublicationTable.every(view.place):
         yield {
             "oid": each.oid,
             "prpubid": object_oid(each.publication.object_id),
             "prrelid": object_oid(each.listed_id),
-            "prqual": _filter(shown, each.held, each.table),
-            "prattrs": _numbers(each.held, each.table),
+            "prqual": _filter(view, each.desc, each.table),
+            "prattrs": _numbers(each.desc, each.table),
         }
 
 
-def published_table_rows(shown: CatalogView) -> Rows:
+def published_table_rows(view: CatalogView) -> Rows:
     """Yield pg_publication_tables."""
-    for publication in shown.catalog.publications(shown.database_id):
-        for each in _tables(shown, publication):
+    for publication in view.catalog.publications(view.database_id):
+        for each in _tables(view, publication):
             yield {
                 "pubname": publication.name,
-                "schemaname": shown.schema_name(each.shown),
+                "schemaname": view.schema_name(each.shown),
                 "tablename": each.shown.name,
                 "attnames": tuple([column.name for column in each.columns]),
-                "rowfilter": _filter(shown, each.listed, each.shown),
+                "rowfilter": _filter(view, each.listed, each.shown),
             }
 
 
-def publication_tables(shown: CatalogView, name: str) -> str:
+def publication_tables(view: CatalogView, name: str) -> str:
     """Return the rows of pg_get_publication_tables() as a JSON array.  Raises UndefinedObjectError."""
-    publication = next((each for each in shown.catalog.publications(shown.database_id) if each.name == name), None)
+    publication = next((each for each in view.catalog.publications(view.database_id) if each.name == name), None)
     if publication is None:
         raise UndefinedObjectError(f'publication "{name}" does not exist')
     rows = []
-    for table, listed in _tables(shown, publication):
+    for table, listed in _tables(view, publication):
         numbers = _numbers(listed, table)
-        rows.append([str(object_oid(table.table_id)), numbers and " ".join(map(str, numbers)), _filter(shown, listed, table)])
+        rows.append([str(object_oid(table.table_id)), numbers and " ".join(map(str, numbers)), _filter(view, listed, table)])
     return json.dumps(rows, ensure_ascii=False)
 
 
-def _tables(shown: CatalogView, publication: PublicationDescriptor) -> Iterator[Published]:
+def _tables(view: CatalogView, publication: PublicationDescriptor) -> Iterator[Published]:
     """Yield the tables that subscribers know a publication by."""
-    for table in shown.catalog.tables(shown.database_id):
-        found = published_by(publication, table, shown.catalog)
+    for table in view.catalog.tables(view.database_id):
+        found = published_by(publication, table, view.catalog)
         if found is not None and found.shown is table and (publication.is_via_root or table.partition_key is None):
             yield found
 
 
-def _filter(shown: CatalogView, listed: ListedTable | None, table: TableDescriptor) -> str | None:
+def _filter(view: CatalogView, listed: ListedTable | None, table: TableDescriptor) -> str | None:
     text = row_filter(listed, table)
-    return None if text is None else shown.display().expression(text, table)
+    return None if text is None else view.display().expression(text, table)
 
 
 def _numbers(listed: ListedTable | None, table: TableDescriptor) -> tuple[int, ...] | None:
     return tuple(sorted(map(attribute_numbers(table).__getitem__, listed.columns))) if listed is not None and listed.columns else None
 
 
-async def slot_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
+async def slot_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_replication_slots."""
-    services = shown.execution.services
+    services = view.execution.services
     slots, _absent = await existing_slots(services.begin())
     if not slots:
         return []
     kept, txn = await retention(services), services.begin()
     slots = [(slot, None if pid is None or await abandoned_claim(services, txn, slot.name) else pid) for slot, pid in slots]
     # A sender stores its position only now and then.
-    senders = [info.sender for info in await all_sessions(shown)] if any(pid is not None for _, pid in slots) else []
+    senders = [info.sender for info in await all_sessions(view)] if any(pid is not None for _, pid in slots) else []
     confirmed = {sender.slot: sender.flushed for sender in senders if sender is not None}
     return [
         {
@@ -110,7 +110,7 @@ async def slot_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
             "plugin": PLUGIN,
             "slot_type": "logical",
             "datoid": object_oid(slot.database_id),
-            "database": (shown.catalog.database_by_id(slot.database_id) or IMPLICIT_DATABASE).name,
+            "database": (view.catalog.database_by_id(slot.database_id) or IMPLICIT_DATABASE).name,
             "temporary": slot.is_temporary,
             "active": pid is not None,
             "active_pid": pid,
@@ -124,16 +124,16 @@ async def slot_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
     ]
 
 
-async def sender_rows(shown: CatalogView, _: Wanted) -> list[Fields]:
+async def sender_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_replication."""
-    viewer, rows = Viewer(shown.execution), list[Fields]()
-    for info in await all_sessions(shown):
+    viewer, rows = Viewer(view.execution), list[Fields]()
+    for info in await all_sessions(view):
         if info.sender is None:
             continue
-        role = shown.catalog.role(info.user)
+        role = view.catalog.role(info.user)
         row: Fields = {"pid": info.pid, "usesysid": USER_OID if role is None else role_oid(role.role_id), "usename": info.user}
         row |= {"application_name": info.application}
-        if viewer.is_own(info.user):
+        if viewer.may_watch(info.user):
             row |= {"client_addr": info.host or None, "client_port": info.port, "backend_start": info.opened_us} | _progress(info.sender)
         rows.append(row)
     return rows

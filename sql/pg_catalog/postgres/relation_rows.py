@@ -35,7 +35,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ddl.sequences import type_of_sequence
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, attribute_numbers, composites, relation_oid
-from dsdb.sql.pg_catalog.postgres.access_lists import shown_list
+from dsdb.sql.pg_catalog.postgres.access_lists import access_list
 from dsdb.sql.pg_catalog.postgres.operator_rows import exclusion_oids
 from dsdb.sql.pg_catalog.postgres.partition_rows import parent_of, parent_oid, partition_class, partition_oids
 from dsdb.sql.pg_catalog.postgres.type_rows import domain_constraint_rows
@@ -56,38 +56,38 @@ _ACTIONS = {
 }
 
 
-def class_rows(shown: CatalogView) -> Rows:
+def class_rows(view: CatalogView) -> Rows:
     """Yield pg_class: tables, views, sequences and indexes."""
-    for relation in shown.relations():
+    for relation in view.relations():
         common: Fields = {
             "oid": relation_oid(relation),
             "relname": relation.name,
-            "relnamespace": shown.schema_oid(relation),
+            "relnamespace": view.schema_oid(relation),
             "relowner": role_oid(relation.owner_id),
-            "relpersistence": persistence(shown, relation),
+            "relpersistence": persistence(view, relation),
             "relispopulated": True,
             "relreplident": "n",
             "relfilenode": relation_oid(relation),
-            "relacl": shown_list(shown, "r" if isinstance(relation, TableDescriptor) else "s", relation.owner_id, relation.grants),
+            "relacl": access_list(view, "r" if isinstance(relation, TableDescriptor) else "s", relation.owner_id, relation.grants),
         }
         if isinstance(relation, TableDescriptor):
-            yield common | _table_class(shown, relation) | partition_class(shown, relation)
+            yield common | _table_class(view, relation) | partition_class(view, relation)
         else:
             yield common | {"relkind": "S", "relnatts": len(sequence_table(relation).columns), "reltuples": 1.0}
-    yield from map(composite_class, composites(shown))
-    yield from _toast_rows(shown)
-    for found in shown.indexes():
+    yield from map(composite_class, composites(view))
+    yield from _toast_rows(view)
+    for found in view.indexes():
         yield {
             "oid": found.oid,
             "relname": found.index.name,
-            "relnamespace": shown.schema_oid(found.table),
+            "relnamespace": view.schema_oid(found.table),
             "relowner": role_oid(found.table.owner_id),
             "relam": ACCESS_METHODS[shown_method(found.table, found.index)].oid,
             "reloptions": found.index.parameters or None,
-            "relpersistence": persistence(shown, found.table),
+            "relpersistence": persistence(view, found.table),
             "relkind": "i" if found.table.partition_key is None else "I",
             "relispartition": bool(found.index.parent_index),
-            "relhassubclass": found.table.partition_key is not None and bool(partition_oids(shown, found.oid)),
+            "relhassubclass": found.table.partition_key is not None and bool(partition_oids(view, found.oid)),
             "relnatts": len(found.index.columns) + len(found.index.stored),
             "reltuples": -1.0,
             "relispopulated": True,
@@ -96,15 +96,15 @@ def class_rows(shown: CatalogView) -> Rows:
         }
 
 
-def _toast_rows(shown: CatalogView) -> Rows:
+def _toast_rows(view: CatalogView) -> Rows:
     """Yield a TOAST table for each table with `toast.` parameters, because clients look for these there."""
-    for table in shown.tables():
+    for table in view.tables():
         if options := tuple([each.removeprefix(TOAST_PREFIX) for each in table.parameters if each.startswith(TOAST_PREFIX)]):
             names: Fields = {"oid": toast_oid(table), "relname": f"pg_toast_{relation_oid(table)}", "relnamespace": _TOAST_SCHEMA}
             yield names | {"relkind": "t", "relowner": role_oid(table.owner_id), "relpersistence": "p", "reloptions": options}
 
 
-def _table_class(shown: CatalogView, table: TableDescriptor) -> Fields:
+def _table_class(view: CatalogView, table: TableDescriptor) -> Fields:
     is_view = table.is_view or is_virtual(table)
     parameters = [each for each in table.parameters if not each.startswith(TOAST_PREFIX)]
     return {
@@ -112,7 +112,7 @@ def _table_class(shown: CatalogView, table: TableDescriptor) -> Fields:
         "reltype": ROW_TYPE_OIDS.get(table.table_id, 0) if is_virtual(table) else row_type_oid(table.table_id),
         "relam": 0 if is_view else _HEAP,
         "relnatts": sum(not column.hidden for column in table.columns),
-        "relhasindex": bool(shown.indexes_of(table)),
+        "relhasindex": bool(view.indexes_of(table)),
         "relchecks": sum(check.not_null is None for check in table.checks),
         "relhasrules": is_view or table.is_materialized,
         "relreplident": "n" if is_view else table.replica_identity,
@@ -126,29 +126,29 @@ def _table_class(shown: CatalogView, table: TableDescriptor) -> Fields:
     }
 
 
-def persistence(shown: CatalogView, relation: TableDescriptor | SequenceDescriptor) -> str:
+def persistence(view: CatalogView, relation: TableDescriptor | SequenceDescriptor) -> str:
     """Return t for a temporary relation, u for an unlogged one and for the sequences of its columns, else p."""
     owner_id = relation.owner_table_id if isinstance(relation, SequenceDescriptor) else None
-    owner = None if owner_id is None else shown.catalog.table_by_id(owner_id)
+    owner = None if owner_id is None else view.catalog.table_by_id(owner_id)
     is_unlogged = relation.is_unlogged or (owner is not None and owner.is_unlogged)
-    schema = shown.catalog.schema_by_id(relation.schema_id) if relation.schema_id else None
+    schema = view.catalog.schema_by_id(relation.schema_id) if relation.schema_id else None
     return "t" if schema is not None and schema.is_temporary else "u" if is_unlogged else "p"
 
 
-def attribute_rows(shown: CatalogView) -> Rows:
+def attribute_rows(view: CatalogView) -> Rows:
     """Yield pg_attribute: the columns of tables, views and sequences, and the keys of indexes."""
-    for relation in shown.relations():
+    for relation in view.relations():
         table = relation if isinstance(relation, TableDescriptor) else sequence_table(relation)
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             own: Fields = {"attrelid": relation_oid(relation), "attnum": number}
-            own["attacl"] = shown_list(shown, "r", table.owner_id, table.grants, column.column_id)
+            own["attacl"] = access_list(view, "r", table.owner_id, table.grants, column.column_id)
             own["attnotnull"] = not column.nullable or table is not relation
             own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
             yield _type_columns(column.type) | _attribute(column) | own
-    for composite in composites(shown):
+    for composite in composites(view):
         for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
             yield _type_columns(type_) | {"attrelid": object_oid(composite.type_id), "attname": name, "attnum": number}
-    for found in shown.indexes():
+    for found in view.indexes():
         types = {column.column_id: (column.name, column.type) for column in found.table.columns}
         types |= {part.column_id: (part.word, part.type) for part in found.index.expressions}
         targets = dict(enumerate(found.index.statistics_targets, start=1))
@@ -192,10 +192,10 @@ def _type_columns(type_: SqlType) -> Fields:
     }
 
 
-def default_rows(shown: CatalogView) -> Rows:
+def default_rows(view: CatalogView) -> Rows:
     """Yield pg_attrdef: the expressions of DEFAULT and GENERATED."""
-    display = shown.display()
-    for table in shown.tables():
+    display = view.display()
+    for table in view.tables():
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             text = display.default(column, table) if column.identity is None or column.identity.is_default else None
             if column.generated is not None:
@@ -204,10 +204,10 @@ def default_rows(shown: CatalogView) -> Rows:
                 yield {"oid": default_oid(table, number), "adrelid": relation_oid(table), "adnum": number, "adbin": text}
 
 
-def index_rows(shown: CatalogView) -> Rows:
+def index_rows(view: CatalogView) -> Rows:
     """Yield pg_index."""
-    for each in shown.indexes():
-        yield _index(each, shown.display())
+    for each in view.indexes():
+        yield _index(each, view.display())
 
 
 def _index(found: Index, display: Display) -> Fields:
@@ -242,13 +242,13 @@ def _key_collation(type_: SqlType, name: str) -> int:
     return collation_oid(type_.with_collation(built_in_collation(name)) if name else type_)
 
 
-def constraint_rows(shown: CatalogView) -> Rows:
+def constraint_rows(view: CatalogView) -> Rows:
     """Yield pg_constraint."""
-    if shown.has_others:
-        yield from domain_constraint_rows(shown)
-    for table in (table for table in shown.tables() if not is_virtual(table)):
+    if view.lists_non_relations:
+        yield from domain_constraint_rows(view)
+    for table in (table for table in view.tables() if not is_virtual(table)):
         common: Fields = {
-            "connamespace": shown.schema_oid(table),
+            "connamespace": view.schema_oid(table),
             "conrelid": relation_oid(table),
             "convalidated": True,
             "conislocal": True,
@@ -258,7 +258,7 @@ def constraint_rows(shown: CatalogView) -> Rows:
             "confmatchtype": " ",
         }
         numbers = attribute_numbers(table)
-        for found in shown.indexes_of(table):
+        for found in view.indexes_of(table):
             if found.is_constraint:
                 key = [numbers.get(part.column_id, 0) for part in found.index.columns]
                 kind = "p" if found.is_primary or found.index.is_key else "x" if found.index.exclusion else "u"
@@ -270,15 +270,15 @@ def constraint_rows(shown: CatalogView) -> Rows:
                     "conkey": tuple(key),
                     "conexclop": exclusion_oids(table, found.index),
                 }
-                yield common | own | _timing(found.index) | _inherited(parent_oid(shown, found.oid) if found.index.parent_index else None)
+                yield common | own | _timing(found.index) | _inherited(parent_oid(view, found.oid) if found.index.parent_index else None)
         for trigger in table.triggers:
             if trigger.is_constraint:
                 own = {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"}
                 yield common | own | _timing(trigger)
-        above = {each.name: oid for parent in filter(None, [parent_of(shown, table)]) for oid, each in row_constraint_oids(parent)}
+        above = {each.name: oid for parent in filter(None, [parent_of(view, table)]) for oid, each in row_constraint_oids(parent)}
         for oid, constraint in row_constraint_oids(table):
             if isinstance(constraint, ForeignKeyDescriptor):
-                yield common | {"oid": oid} | _foreign_key(shown, table, constraint) | _inherited(above.get(constraint.parent_key))
+                yield common | {"oid": oid} | _foreign_key(view, table, constraint) | _inherited(above.get(constraint.parent_key))
             elif constraint.not_null is None:
                 yield common | {"oid": oid} | _check(table, constraint) | _inherited(0 if constraint.name in above else None)
 
@@ -299,16 +299,16 @@ def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
     return own | {"conbin": found.expression, "conkey": key or None}
 
 
-def parent_index(shown: CatalogView, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:
+def parent_index(view: CatalogView, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:
     """Return the table and the unique index that a foreign key refers to."""
-    parent = shown.catalog.table_by_id(found.parent_id)
+    parent = view.catalog.table_by_id(found.parent_id)
     assert parent is not None, "a parent table cannot be dropped alone"
-    keys = [each for each in shown.indexes_of(parent) if each.is_primary or (each.index.unique and each.index.predicate is None)]
+    keys = [each for each in view.indexes_of(parent) if each.is_primary or (each.index.unique and each.index.predicate is None)]
     return parent, next((each for each in keys if {part.column_id for part in each.index.columns} == set(found.parent_columns)), None)
 
 
-def _foreign_key(shown: CatalogView, table: TableDescriptor, found: ForeignKeyDescriptor) -> Fields:
-    parent, key = parent_index(shown, found)
+def _foreign_key(view: CatalogView, table: TableDescriptor, found: ForeignKeyDescriptor) -> Fields:
+    parent, key = parent_index(view, found)
     numbers, theirs = attribute_numbers(table), attribute_numbers(parent)
     return {
         "conname": found.name,
@@ -327,13 +327,13 @@ def _foreign_key(shown: CatalogView, table: TableDescriptor, found: ForeignKeyDe
     }
 
 
-def sequence_rows(shown: CatalogView) -> Rows:
+def sequence_rows(view: CatalogView) -> Rows:
     """Yield pg_sequence."""
-    for found in shown.relations():
+    for found in view.relations():
         if isinstance(found, SequenceDescriptor):
             yield {
                 "seqrelid": relation_oid(found),
-                "seqtypid": type_oid(type_of_sequence(shown.catalog, found)),
+                "seqtypid": type_oid(type_of_sequence(view.catalog, found)),
                 "seqstart": found.start,
                 "seqincrement": found.increment,
                 "seqmax": found.maximum,

@@ -15,70 +15,70 @@ from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, W
 from dsdb.sql.session.commands.sequences import sequence_position
 
 
-def user_tables(shown: CatalogView) -> Iterator[TableDescriptor]:
+def user_tables(view: CatalogView) -> Iterator[TableDescriptor]:
     """Yield the tables and views that users have created."""
-    yield from (table for table in shown.tables() if not is_virtual(table))
+    yield from (table for table in view.tables() if not is_virtual(table))
 
 
-def table_rows(shown: CatalogView) -> Rows:
+def table_rows(view: CatalogView) -> Rows:
     """Yield pg_tables."""
-    for table in user_tables(shown):
+    for table in user_tables(view):
         if table.query is None:
             yield {
-                "schemaname": shown.schema_name(table),
+                "schemaname": view.schema_name(table),
                 "tablename": table.name,
-                "tableowner": shown.owner(table),
-                "hasindexes": bool(shown.indexes_of(table)),
+                "tableowner": view.owner(table),
+                "hasindexes": bool(view.indexes_of(table)),
                 "hasrules": False,
                 "hastriggers": table.has_triggers,
                 "rowsecurity": table.has_row_security,
             }
 
 
-def view_rows(shown: CatalogView) -> Rows:
+def view_rows(view: CatalogView) -> Rows:
     """Yield pg_views."""
-    for view in user_tables(shown):
-        if view.is_view:
-            yield _view(shown, view) | {"viewname": view.name, "viewowner": shown.owner(view)}
+    for relation in user_tables(view):
+        if relation.is_view:
+            yield _view(view, relation) | {"viewname": relation.name, "viewowner": view.owner(relation)}
 
 
-def materialized_view_rows(shown: CatalogView) -> Rows:
+def materialized_view_rows(view: CatalogView) -> Rows:
     """Yield pg_matviews."""
-    for view in user_tables(shown):
-        if view.is_materialized:
-            own: Fields = {"matviewname": view.name, "matviewowner": shown.owner(view), "ispopulated": view.is_populated}
-            yield _view(shown, view) | own | {"hasindexes": bool(shown.indexes_of(view))}
+    for relation in user_tables(view):
+        if relation.is_materialized:
+            own: Fields = {"matviewname": relation.name, "matviewowner": view.owner(relation), "ispopulated": relation.is_populated}
+            yield _view(view, relation) | own | {"hasindexes": bool(view.indexes_of(relation))}
 
 
-def _view(shown: CatalogView, view: TableDescriptor) -> Fields:
-    return {"schemaname": shown.schema_name(view), "definition": f"{shown.display().query(view)};"}
+def _view(view: CatalogView, relation: TableDescriptor) -> Fields:
+    return {"schemaname": view.schema_name(relation), "definition": f"{view.display().query(relation)};"}
 
 
-def index_rows(shown: CatalogView) -> Rows:
+def index_rows(view: CatalogView) -> Rows:
     """Yield pg_indexes."""
-    for table in user_tables(shown):
-        for found in shown.indexes_of(table):
+    for table in user_tables(view):
+        for found in view.indexes_of(table):
             yield {
-                "schemaname": shown.schema_name(table),
+                "schemaname": view.schema_name(table),
                 "tablename": table.name,
                 "indexname": found.index.name,
-                "indexdef": index_definition(shown, found, 0, is_pretty=False),
+                "indexdef": index_definition(view, found, 0, is_pretty=False),
             }
 
 
-async def sequence_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
+async def sequence_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
     """Return pg_sequences.  last_value is NULL before the first value, and for users without a right to read it.  Raises PortError."""
     rows: list[Fields] = []
-    for found in shown.wanted_relations(wanted, "sequencename"):
+    for found in view.wanted_relations(wanted, "sequencename"):
         if isinstance(found, SequenceDescriptor):
-            may_read = bool(shown.access.rights(found) & (Right.SELECT | Right.USAGE))
-            last_value, is_called = await sequence_position(shown.execution, found) if may_read else (None, False)
+            may_read = bool(view.access.rights(found) & (Right.SELECT | Right.USAGE))
+            last_value, is_called = await sequence_position(view.execution, found) if may_read else (None, False)
             rows.append(
                 {
-                    "schemaname": shown.schema_name(found),
+                    "schemaname": view.schema_name(found),
                     "sequencename": found.name,
-                    "sequenceowner": shown.owner(found),
-                    "data_type": type_oid(type_of_sequence(shown.catalog, found)),
+                    "sequenceowner": view.owner(found),
+                    "data_type": type_oid(type_of_sequence(view.catalog, found)),
                     "start_value": found.start,
                     "min_value": found.minimum,
                     "max_value": found.maximum,
@@ -91,12 +91,12 @@ async def sequence_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
     return rows
 
 
-def index_definition(shown: CatalogView, found: Index, part: int, is_pretty: bool) -> str:
+def index_definition(view: CatalogView, found: Index, part: int, is_pretty: bool) -> str:
     """Return the statement that would create an index, or one part of its key if `part` is not 0."""
-    index, table, display = found.index, found.table, shown.display(is_pretty=is_pretty)
+    index, table, display = found.index, found.table, view.display(is_pretty=is_pretty)
     if part:
         keys = [*index.columns][part - 1 : part]
         expressions = {each.column_id: display.key(each.text, table) for each in index.expressions}
         return key_text(table, keys[0], expressions).removesuffix(" DESC") if keys else ""
-    name = "ONLY " * (table.partition_key is not None) + (short_name if is_pretty else full_name)(shown, table)
+    name = "ONLY " * (table.partition_key is not None) + (short_name if is_pretty else full_name)(view, table)
     return index_text(table, replace(index, buckets=0), f"{name} USING {shown_method(table, index)}", display)

@@ -16,17 +16,17 @@ _HIDDEN_PASSWORD = "********"
 _COMMANDS = {ALL: "*", SELECT: "r", INSERT: "a", UPDATE: "w", DELETE: "d"}
 
 
-def _roles(shown: CatalogView) -> Iterator[tuple[int, RoleDescriptor]]:
+def _roles(view: CatalogView) -> Iterator[tuple[int, RoleDescriptor]]:
     """Yield all roles with their oids, and the session's user, who acts as `root` if it is the only role."""
-    for role in all_roles(shown.catalog):
+    for role in all_roles(view.catalog):
         yield role_oid(role.role_id), role
-    if shown.catalog.role(shown.user) is None:
-        yield USER_OID, msgspec.structs.replace(ROOT, name=shown.user)
+    if view.catalog.role(view.user) is None:
+        yield USER_OID, msgspec.structs.replace(ROOT, name=view.user)
 
 
-def identity_rows(shown: CatalogView) -> Rows:
+def identity_rows(view: CatalogView) -> Rows:
     """Yield pg_authid, with the verifiers of passwords.  The binder lets only superusers read it."""
-    for oid, role in _roles(shown):
+    for oid, role in _roles(view):
         yield {
             "oid": oid,
             "rolname": role.name,
@@ -44,15 +44,15 @@ def identity_rows(shown: CatalogView) -> Rows:
         }
 
 
-def role_rows(shown: CatalogView) -> Rows:
+def role_rows(view: CatalogView) -> Rows:
     """Yield pg_roles, which everybody may read."""
-    for row in identity_rows(shown):
+    for row in identity_rows(view):
         yield row | {"rolpassword": _HIDDEN_PASSWORD}
 
 
-def shadow_rows(shown: CatalogView) -> Rows:
+def shadow_rows(view: CatalogView) -> Rows:
     """Yield pg_shadow, with the verifiers of passwords.  The binder lets only superusers read it."""
-    for oid, role in _roles(shown):
+    for oid, role in _roles(view):
         if role.can_login:
             yield {
                 "usename": role.name,
@@ -67,15 +67,15 @@ def shadow_rows(shown: CatalogView) -> Rows:
             }
 
 
-def user_rows(shown: CatalogView) -> Rows:
+def user_rows(view: CatalogView) -> Rows:
     """Yield pg_user, which everybody may read."""
-    for row in shadow_rows(shown):
+    for row in shadow_rows(view):
         yield row | {"passwd": _HIDDEN_PASSWORD}
 
 
-def group_rows(shown: CatalogView) -> Rows:
+def group_rows(view: CatalogView) -> Rows:
     """Yield pg_auth_members."""
-    for role in all_roles(shown.catalog):
+    for role in all_roles(view.catalog):
         for membership in role.member_of:
             yield {
                 "roleid": role_oid(membership.role_id),
@@ -85,23 +85,23 @@ def group_rows(shown: CatalogView) -> Rows:
             }
 
 
-def group_list_rows(shown: CatalogView) -> Rows:
+def group_list_rows(view: CatalogView) -> Rows:
     """Yield pg_group: the roles that cannot log in, with their members."""
-    roles = all_roles(shown.catalog)
+    roles = all_roles(view.catalog)
     for group in roles:
         if not group.can_login:
             members = [role_oid(role.role_id) for role in roles if any(each.role_id == group.role_id for each in role.member_of)]
             yield {"groname": group.name, "grosysid": role_oid(group.role_id), "grolist": tuple(members)}
 
 
-def _policies(shown: CatalogView) -> Iterator[tuple[TableDescriptor, PolicyDescriptor]]:
-    for table in shown.tables():
+def _policies(view: CatalogView) -> Iterator[tuple[TableDescriptor, PolicyDescriptor]]:
+    for table in view.tables():
         yield from ((table, policy) for policy in table.policies)
 
 
-def policy_rows(shown: CatalogView) -> Rows:
+def policy_rows(view: CatalogView) -> Rows:
     """Yield pg_policy."""
-    for table, policy in _policies(shown):
+    for table, policy in _policies(view):
         yield {
             "oid": policy_oid(table, policy),
             "polname": policy.name,
@@ -109,21 +109,21 @@ def policy_rows(shown: CatalogView) -> Rows:
             "polcmd": _COMMANDS[policy.command],
             "polpermissive": policy.is_permissive,
             "polroles": tuple(sorted(map(role_oid, policy.role_ids))),
-            "polqual": shown.display().policy(table, policy, of_new_rows=False),
-            "polwithcheck": shown.display().policy(table, policy, of_new_rows=True),
+            "polqual": view.display().policy(table, policy, of_new_rows=False),
+            "polwithcheck": view.display().policy(table, policy, of_new_rows=True),
         }
 
 
-def listed_policy_rows(shown: CatalogView) -> Rows:
+def listed_policy_rows(view: CatalogView) -> Rows:
     """Yield pg_policies."""
-    for table, policy in _policies(shown):
+    for table, policy in _policies(view):
         yield {
-            "schemaname": shown.schema_name(table),
+            "schemaname": view.schema_name(table),
             "tablename": table.name,
             "policyname": policy.name,
             "permissive": "PERMISSIVE" if policy.is_permissive else "RESTRICTIVE",
-            "roles": tuple(sorted([shown.role_name(role_oid(role_id)) or "public" for role_id in policy.role_ids])),
+            "roles": tuple(sorted([view.role_name(role_oid(role_id)) or "public" for role_id in policy.role_ids])),
             "cmd": policy.command.upper(),
-            "qual": shown.display().policy(table, policy, of_new_rows=False),
-            "with_check": shown.display().policy(table, policy, of_new_rows=True),
+            "qual": view.display().policy(table, policy, of_new_rows=False),
+            "with_check": view.display().policy(table, policy, of_new_rows=True),
         }

@@ -1,6 +1,6 @@
 """Functions and procedures in the catalogue: pg_proc, pg_language, and the pg_get_function…() functions.
 
-Not here: the oids of built-in functions (`functions_table`), and the texts of definitions (`bind.definitions.showing.routine_text`).
+Not here: the oids of built-in functions, and the texts of definitions (`dsdb.sql.ddl.routines`).
 """
 
 from collections.abc import Callable, Mapping
@@ -31,11 +31,11 @@ _VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.V
 _ITEM_TYPES = {TypeName.ANYARRAY: TypeName.ANYELEMENT, TypeName.ANYCOMPATIBLEARRAY: TypeName.ANYCOMPATIBLE}
 
 
-def function_rows(shown: CatalogView) -> Rows:
+def function_rows(view: CatalogView) -> Rows:
     """Yield pg_proc."""
     yield from map(_built_in_row, FUNCTION_ENTRIES)
-    for routine in shown.members(RoutineDescriptor):
-        yield _routine_row(shown, routine) | _argument_fields(shown, routine)
+    for routine in view.members(RoutineDescriptor):
+        yield _routine_row(view, routine) | _argument_fields(view, routine)
 
 
 def _built_in_row(entry: FunctionEntry) -> Fields:
@@ -62,7 +62,7 @@ def _built_in_row(entry: FunctionEntry) -> Fields:
     }
 
 
-def _routine_row(shown: CatalogView, routine: RoutineDescriptor) -> Fields:
+def _routine_row(view: CatalogView, routine: RoutineDescriptor) -> Fields:
     return {
         "oid": object_oid(routine.routine_id),
         "proname": routine.name,
@@ -80,17 +80,17 @@ def _routine_row(shown: CatalogView, routine: RoutineDescriptor) -> Fields:
         "proparallel": routine.parallel,
         "prorettype": type_oid(routine.result),
         "prosrc": routine.source,
-        "prosqlbody": standard_body_text(routine, shown.display()),
+        "prosqlbody": standard_body_text(routine, view.display()),
         "proconfig": tuple([f"{name}={value}" for name, value in shown_settings(routine)]) or None,
-        "proacl": object_list(shown, "f", Routine(shown.place, routine)),
+        "proacl": object_list(view, "f", Routine(view.place, routine)),
     }
 
 
-def _argument_fields(shown: CatalogView, routine: RoutineDescriptor) -> Fields:
+def _argument_fields(view: CatalogView, routine: RoutineDescriptor) -> Fields:
     arguments, inputs = routine.arguments, routine.inputs
     has_modes = any(each.mode is not ArgumentMode.IN for each in arguments)
     items = [_item_type(each.type) for each in inputs if each.mode is ArgumentMode.VARIADIC]
-    defaults = [text for each in inputs if (text := default_text(each, shown.display())) is not None]
+    defaults = [text for each in inputs if (text := default_text(each, view.display())) is not None]
     return {
         "provariadic": type_oid(items[0]) if items else 0,
         "pronargs": len(inputs),
@@ -107,10 +107,10 @@ def _item_type(array: SqlType) -> SqlType:
     return array.element or SqlType(_ITEM_TYPES[array.name])
 
 
-def language_rows(shown: CatalogView) -> Rows:
+def language_rows(view: CatalogView) -> Rows:
     """Yield pg_language.  Other languages than SQL are there with their extensions."""
     yield {"oid": _INTERNAL, "lanname": "internal", "lanowner": ROOT_OID}
-    for name in ("sql", *[each.name for each in shown.extensions if each.name in LANGUAGE_OIDS]):
+    for name in ("sql", *[each.name for each in view.extensions if each.name in LANGUAGE_OIDS]):
         kind: Fields = {"lanispl": name != "sql", "lanpltrusted": name in ("sql", "plpgsql")}
         yield kind | {"oid": LANGUAGE_OIDS[name], "lanname": name, "lanowner": ROOT_OID}
 
@@ -126,18 +126,18 @@ def _no_definition(entry: FunctionEntry) -> None:
 def _by_oid(
     of_routine: Callable[[RoutineDescriptor, Display], object], of_built_in: Callable[[FunctionEntry], object]
 ) -> Callable[[CatalogView, int], object]:
-    def evaluate(shown: CatalogView, oid: int) -> object:
-        if (routine := routine_of(shown, oid)) is not None:
-            return of_routine(routine, shown.display())
+    def evaluate(view: CatalogView, oid: int) -> object:
+        if (routine := routine_of(view, oid)) is not None:
+            return of_routine(routine, view.display())
         return of_built_in(BUILT_IN[oid]) if oid in BUILT_IN else None
 
     return evaluate
 
 
-def _argument_default(shown: CatalogView, oid: int, number: int) -> str | None:
-    routine = routine_of(shown, oid)
+def _argument_default(view: CatalogView, oid: int, number: int) -> str | None:
+    routine = routine_of(view, oid)
     is_there = routine is not None and 0 < number <= len(routine.arguments)
-    return default_text(routine.arguments[number - 1], shown.display()) if routine is not None and is_there else None
+    return default_text(routine.arguments[number - 1], view.display()) if routine is not None and is_there else None
 
 
 ROUTINE_FUNCTIONS: Mapping[str, Callable[..., object]] = {

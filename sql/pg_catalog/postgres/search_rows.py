@@ -9,25 +9,25 @@ from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
 _TEMPLATES = {SIMPLE: 3_727, "snowball": 13_400, UNACCENT: 13_398}
 
 
-def configuration_rows(shown: CatalogView) -> Rows:
+def configuration_rows(view: CatalogView) -> Rows:
     """Yield pg_ts_config."""
     for name, oid in CONFIGURATIONS.items():
         yield {"oid": oid, "cfgname": name, "cfgnamespace": PG_CATALOG_OID, "cfgowner": ROOT_OID, "cfgparser": PARSER_OID}
-    for each in shown.names.configurations():
+    for each in view.names.configurations():
         row: Fields = {"oid": object_oid(each.configuration_id), "cfgname": each.name, "cfgparser": PARSER_OID}
         yield row | {"cfgnamespace": schema_oid(each.schema_id), "cfgowner": role_oid(each.owner_id)}
 
 
-def configuration_is_visible(shown: CatalogView, oid: int) -> bool:
+def configuration_is_visible(view: CatalogView, oid: int) -> bool:
     """Tell whether a configuration's name finds it without a schema."""
-    found = shown.names.configuration_in_text(str(oid))
-    return found is None or shown.names.configuration((found.name,)) == found
+    found = view.names.configuration_in_text(str(oid))
+    return found is None or view.names.configuration((found.name,)) == found
 
 
-def mapping_rows(shown: CatalogView) -> Rows:
+def mapping_rows(view: CatalogView) -> Rows:
     """Yield pg_ts_config_map."""
     mappings = {oid: mapping_of(name) for name, oid in CONFIGURATIONS.items()}
-    for oid, mapping in (mappings | {object_oid(each.configuration_id): each.mapping for each in shown.names.configurations()}).items():
+    for oid, mapping in (mappings | {object_oid(each.configuration_id): each.mapping for each in view.names.configurations()}).items():
         for kind, names in mapping:
             for place, name in enumerate(names, start=1):
                 yield {"mapcfg": oid, "maptokentype": list(TOKEN_TYPES).index(kind) + 1, "mapseqno": place, "mapdict": DICTIONARIES[name]}

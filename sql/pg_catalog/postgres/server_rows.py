@@ -15,7 +15,7 @@ from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
 from dsdb.sql.pg_catalog.catalog_view import DEFAULT_TABLESPACE_OID, PG_CATALOG_OID, SCHEMA_OIDS, UTF8, CatalogView, Fields, Rows, Wanted
-from dsdb.sql.pg_catalog.postgres.access_lists import shown_list
+from dsdb.sql.pg_catalog.postgres.access_lists import access_list
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, UNRESERVED
 from dsdb.sql.types.collation import (
@@ -48,34 +48,34 @@ _CATEGORIES = (
 )
 
 
-def namespace_rows(shown: CatalogView) -> Rows:
+def namespace_rows(view: CatalogView) -> Rows:
     """Yield pg_namespace."""
-    owned = {object_oid(schema.schema_id): (schema.owner_id, schema.grants) for schema in shown.catalog.schemas(shown.database.database_id)}
-    owned[PUBLIC_OID] = (shown.public_owner_id, shown.database.public_grants)
-    for oid, name in shown.schemas():
+    owned = {object_oid(schema.schema_id): (schema.owner_id, schema.grants) for schema in view.catalog.schemas(view.database.database_id)}
+    owned[PUBLIC_OID] = (view.public_owner_id, view.database.public_grants)
+    for oid, name in view.schemas():
         owner_id, grants = owned.get(oid, (ROOT_ID, _USAGE))
-        yield {"oid": oid, "nspname": name, "nspowner": role_oid(owner_id), "nspacl": shown_list(shown, "n", owner_id, grants)}
+        yield {"oid": oid, "nspname": name, "nspowner": role_oid(owner_id), "nspacl": access_list(view, "n", owner_id, grants)}
 
 
-def initial_privilege_rows(shown: CatalogView) -> Rows:
+def initial_privilege_rows(view: CatalogView) -> Rows:
     """Yield pg_init_privs: the rights on the schemas of a new database.  pg_dump writes only those that differ."""
-    public = {PUBLIC_OID: DATABASE_OWNER.role_id} if shown.database.has_public else {}
+    public = {PUBLIC_OID: DATABASE_OWNER.role_id} if view.database.has_public else {}
     for oid, owner_id in (dict.fromkeys(SCHEMA_OIDS.values(), ROOT_ID) | public).items():
         place: Fields = {"objoid": oid, "classoid": CATALOG_TABLES["pg_namespace"].table_id}
-        yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": shown_list(shown, "n", owner_id, _USAGE)}
+        yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": access_list(view, "n", owner_id, _USAGE)}
 
 
-def database_rows(shown: CatalogView) -> Rows:
+def database_rows(view: CatalogView) -> Rows:
     """Yield pg_database.  Only its own sessions see the implicit database."""
-    stored = shown.catalog.databases()
-    for database in stored if shown.database in stored else (*stored, shown.database):
+    stored = view.catalog.databases()
+    for database in stored if view.database in stored else (*stored, view.database):
         yield {
             "oid": object_oid(database.database_id),
             "datname": database.name,
             "datdba": role_oid(database.owner_id),
             "datacl": None
             if database.grants == _DATABASE_GRANTS
-            else shown_list(shown, "d", database.owner_id, database.grants, is_always=True),
+            else access_list(view, "d", database.owner_id, database.grants, is_always=True),
             "encoding": UTF8,
             "datlocprovider": "c" if database.icu_locale is None else "i",
             "datistemplate": database.is_template,
@@ -93,18 +93,18 @@ _KINDS = {"table": "r", "sequence": "S", "schema": "n", "routine": "f", "type": 
 _OF_EVERYONE = {"routine": Right.EXECUTE, "type": Right.USAGE}
 
 
-def default_acl_rows(shown: CatalogView) -> Rows:
+def default_acl_rows(view: CatalogView) -> Rows:
     """Yield pg_default_acl: rights on objects that will be created."""
     places: dict[tuple[int, str, int | None], list[Grant]] = {}
-    for found in shown.database.default_grants:
-        if not found.schema_id or shown.catalog.schema_by_id(found.schema_id) is not None:
+    for found in view.database.default_grants:
+        if not found.schema_id or view.catalog.schema_by_id(found.schema_id) is not None:
             places.setdefault((found.creator_id, found.kind, found.schema_id), []).append(found.grant)
     for number, ((creator_id, kind, schema_id), grants) in enumerate(places.items(), start=1):
         place = 0 if schema_id is None else object_oid(schema_id) if schema_id else PUBLIC_OID
         letter = _KINDS.get(kind, "r")
         if schema_id is None and kind in _OF_EVERYONE and all(grant.role_id != PUBLIC_ID for grant in grants):
             grants.insert(0, Grant(PUBLIC_ID, _OF_EVERYONE[kind]))
-        rights = shown_list(shown, "s" if letter == "S" else letter, creator_id, [each for each in grants if each.rights], is_always=True)
+        rights = access_list(view, "s" if letter == "S" else letter, creator_id, [each for each in grants if each.rights], is_always=True)
         yield {
             "oid": number,
             "defaclrole": role_oid(creator_id),
@@ -126,10 +126,10 @@ def access_method_rows(_: CatalogView) -> Rows:
         yield {"oid": oid, "amname": name, "amtype": kind}
 
 
-def collation_rows(shown: CatalogView) -> Rows:
+def collation_rows(view: CatalogView) -> Rows:
     """Yield pg_collation."""
     yield from _built_in_collations()
-    for each in shown.members(CollationDescriptor):
+    for each in view.members(CollationDescriptor):
         place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
         named: Fields = {"oid": object_oid(each.collation_id), "collname": each.name}
         yield place | named | _collation(each.collation, each.libc_locale)
@@ -157,9 +157,9 @@ def _collation(collation: Collation, libc_locale: str | None) -> Fields:
     }
 
 
-async def time_zone_rows(shown: CatalogView, wanted: Wanted) -> list[Fields]:
+async def time_zone_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
     """Return pg_timezone_names, with the offsets of this moment.  Each zone is read from its file."""
-    now = datetime.datetime.fromtimestamp(shown.execution.services.now() / SECOND_MICROSECONDS, datetime.UTC)
+    now = datetime.datetime.fromtimestamp(view.execution.services.now() / SECOND_MICROSECONDS, datetime.UTC)
     rows: list[Fields] = []
     for part in slices([name for name in _zone_names() if name in wanted.get("name", (name,))], _ZONE_VALUES):
         for name in part:
@@ -183,14 +183,14 @@ def keyword_rows(_: CatalogView) -> Rows:
         yield {"word": name, "catcode": code, "barelabel": is_bare, "catdesc": category, "baredesc": label}
 
 
-def build_rows(shown: CatalogView) -> Rows:
+def build_rows(view: CatalogView) -> Rows:
     """Yield pg_config.  Its other rows name the folders and compilers of PostgreSQL's build."""
-    yield {"name": "VERSION", "setting": f"PostgreSQL {shown.execution.session.setting('server_version')}"}
+    yield {"name": "VERSION", "setting": f"PostgreSQL {view.execution.session.setting('server_version')}"}
 
 
-def zone_abbreviation_rows(shown: CatalogView) -> Rows:
+def zone_abbreviation_rows(view: CatalogView) -> Rows:
     """Yield pg_timezone_abbrevs, with the offsets of this moment."""
-    now = shown.execution.services.now()
+    now = view.execution.services.now()
     moment = datetime.datetime.fromtimestamp(now / SECOND_MICROSECONDS, datetime.UTC)
     for name in sorted(FIXED | CHANGING):
         if (zone := abbreviated_zone(name)) is not None:
@@ -210,17 +210,17 @@ def members_of(extension: Extension) -> Iterator[tuple[str, int]]:
             yield from (("pg_type", type_.entry.oid), ("pg_type", type_.entry.array))
 
 
-def extension_rows(shown: CatalogView) -> Rows:
+def extension_rows(view: CatalogView) -> Rows:
     """Yield pg_extension."""
-    for each in shown.extensions:
+    for each in view.extensions:
         names: Fields = {"oid": each.extension.oid, "extname": each.name, "extversion": each.extension.version}
-        place: Fields = {"extowner": role_oid(each.held.owner_id), "extnamespace": shown.extension_schema_oid(each.name)}
+        place: Fields = {"extowner": role_oid(each.desc.owner_id), "extnamespace": view.extension_schema_oid(each.name)}
         yield names | place | {"extrelocatable": each.extension.is_relocatable}
 
 
-def available_extension_rows(shown: CatalogView) -> Rows:
+def available_extension_rows(view: CatalogView) -> Rows:
     """Yield pg_available_extensions, and pg_available_extension_versions."""
-    installed = {each.name for each in shown.extensions}
+    installed = {each.name for each in view.extensions}
     for each in (FORMER_EXTENSION, *EXTENSIONS.values()):
         yield {
             "name": each.name,

@@ -9,9 +9,9 @@ from dsdb.sql.session.settings.values import SUPERUSER_SETTINGS, Settings
 from dsdb.sql.session.state.session_state import IDENTITY_SETTINGS
 
 
-def setting_rows(shown: CatalogView) -> Rows:
+def setting_rows(view: CatalogView) -> Rows:
     """Yield pg_settings.  As in PostgreSQL, it lacks the session's role and the users' own settings."""
-    session = shown.execution.session
+    session = view.execution.session
     for name, kind in sorted(SETTINGS.items()):
         if name in IDENTITY_SETTINGS:
             continue
@@ -39,9 +39,9 @@ def setting_rows(shown: CatalogView) -> Rows:
         }
 
 
-def stored_setting_rows(shown: CatalogView) -> Rows:
+def stored_setting_rows(view: CatalogView) -> Rows:
     """Yield pg_db_role_setting.  The oid 0 stands for all databases, or all roles."""
-    databases, roles = shown.catalog.databases(), shown.catalog.roles()
+    databases, roles = view.catalog.databases(), view.catalog.roles()
     found = [(object_oid(database.database_id), 0, database.settings) for database in databases]
     for role in roles:
         found.append((0, role_oid(role.role_id), role.settings))
@@ -57,14 +57,14 @@ def setting_texts(settings: Iterable[tuple[str, str]]) -> tuple[str, ...] | None
     return tuple([f"{SPELLINGS.get(name, name)}={value}" for name, value in settings]) or None
 
 
-def cursor_rows(shown: CatalogView) -> Rows:
+def cursor_rows(view: CatalogView) -> Rows:
     """Yield pg_cursors."""
-    for name, cursor in shown.execution.session.cursors.named():
+    for name, cursor in view.execution.session.cursors.named():
         kind = {"is_holdable": cursor.is_held, "is_binary": cursor.is_binary, "is_scrollable": cursor.is_scrollable is not False}
         yield {"name": name, "statement": cursor.statement, **kind}
 
 
-def prepared_statement_rows(shown: CatalogView) -> Rows:
+def prepared_statement_rows(view: CatalogView) -> Rows:
     """Yield pg_prepared_statements: those of PREPARE, and the named ones of the protocol."""
-    for name, prepared in shown.execution.session.prepared.items():
+    for name, prepared in view.execution.session.prepared.items():
         yield {"name": name, "statement": prepared.statement.text, "parameter_types": tuple(map(type_oid, prepared.types))}

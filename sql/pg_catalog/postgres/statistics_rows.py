@@ -21,14 +21,14 @@ _SLOTS = ((1, "most_common_vals", "most_common_freqs"), (2, "histogram_bounds", 
 BLOCK_BYTES = 8_192
 
 
-def column_statistics_rows(shown: CatalogView) -> Rows:
+def column_statistics_rows(view: CatalogView) -> Rows:
     """Yield pg_stats: what this node's planner knows of the columns that the user may read, unless their reads are audited."""
-    for table in user_tables(shown):
-        statistics = None if table.is_view or "read" in table.audited else shown.execution.services.statistics.of(table)
+    for table in user_tables(view):
+        statistics = None if table.is_view or "read" in table.audited else view.execution.services.statistics.of(table)
         for column in () if statistics is None else table.columns:
             known = statistics and statistics.column(column.column_id)
-            if statistics and known and not column.hidden and shown.access.may_read(table, [column.column_id]):
-                names: Fields = {"schemaname": shown.schema_name(table), "tablename": table.name, "attname": column.name}
+            if statistics and known and not column.hidden and view.access.may_read(table, [column.column_id]):
+                names: Fields = {"schemaname": view.schema_name(table), "tablename": table.name, "attname": column.name}
                 yield names | _distribution(statistics, known, column)
 
 
@@ -57,36 +57,36 @@ def _real(value: float) -> float:
     return float(np.float32(value))
 
 
-def statistic_rows(shown: CatalogView) -> Rows:
+def statistic_rows(view: CatalogView) -> Rows:
     """Yield pg_statistic for the columns that the user may read."""
-    for table in shown.tables():
+    for table in view.tables():
         names: list[object] = [column.name for column in table.columns if not column.hidden]
-        for row in column_statistics_rows(CatalogView(shown.execution, only=(table,))):
+        for row in column_statistics_rows(CatalogView(view.execution, only=(table,))):
             fields: Fields = {"starelid": relation_oid(table), "staattnum": names.index(row["attname"]) + 1}
             for slot, (kind, values, numbers) in enumerate([each for each in _SLOTS if row[each[1]] is not None], start=1):
                 fields |= {f"stakind{slot}": kind, f"stavalues{slot}": row[values], f"stanumbers{slot}": row.get(numbers)}
             yield fields | {own: row[name] for own, name in _COPIED.items()}
 
 
-def estimated_rows(shown: CatalogView, oid: int) -> float | None:
+def estimated_rows(view: CatalogView, oid: int) -> float | None:
     """Return pg_class.reltuples of a table or an index; None if there are no statistics."""
-    table = shown.relation(oid) if (index := shown.index(oid)) is None else index.table
+    table = view.relation(oid) if (index := view.index(oid)) is None else index.table
     if not isinstance(table, TableDescriptor) or table.is_view or is_virtual(table):
         return None
-    leaves = [each for each in shown.catalog.family(table.table_id) if each.partition_key is None]
-    known = [found.rows for found in map(shown.execution.services.statistics.of, leaves) if found is not None]
+    leaves = [each for each in view.catalog.family(table.table_id) if each.partition_key is None]
+    known = [found.rows for found in map(view.execution.services.statistics.of, leaves) if found is not None]
     return float(sum(known)) if known else None
 
 
-def estimated_bytes(shown: CatalogView, table: TableDescriptor) -> int:
+def estimated_bytes(view: CatalogView, table: TableDescriptor) -> int:
     """Return the size of a table's rows by its statistics; 0 without any."""
-    known = shown.execution.services.statistics.of(table)
+    known = view.execution.services.statistics.of(table)
     return 0 if known is None else round(known.rows * sum(column.width_bytes for column in known.columns))
 
 
-def relation_blocks(shown: CatalogView, oid: int) -> int | None:
+def relation_blocks(view: CatalogView, oid: int) -> int | None:
     """Return pg_class.relpages of a table, by its statistics; None for other relations."""
-    table = shown.relation(oid)
+    table = view.relation(oid)
     if not isinstance(table, TableDescriptor) or table.is_view or not table.database_id or table.partition_key is not None:
         return None
-    return max(math.ceil(estimated_bytes(shown, table) / BLOCK_BYTES), 1)
+    return max(math.ceil(estimated_bytes(view, table) / BLOCK_BYTES), 1)

@@ -18,7 +18,7 @@ def lsn_or_null(lsn: int) -> str | None:
     return lsn_text(lsn) if lsn else None
 
 
-def _subscription(shown: CatalogView, found: Progress) -> Rows:
+def _subscription(view: CatalogView, found: Progress) -> Rows:
     row = found.subscription
     yield {
         "oid": object_oid(row.subscription_id),
@@ -29,20 +29,20 @@ def _subscription(shown: CatalogView, found: Progress) -> Rows:
         "subenabled": row.is_enabled,
         "subtwophasestate": "d",
         "subdisableonerr": row.disables_on_error,
-        "subconninfo": row.shown_conninfo if shown.access.role.is_superuser else None,
+        "subconninfo": row.shown_conninfo if view.access.role.is_superuser else None,
         "subslotname": row.slot_name,
         "subsynccommit": row.synchronous_commit,
         "subpublications": row.publications,
     }
 
 
-def _tables(shown: CatalogView, found: Progress) -> Rows:
-    for each in found.tables if found.subscription.database_id == shown.database_id else ():
+def _tables(view: CatalogView, found: Progress) -> Rows:
+    for each in found.tables if found.subscription.database_id == view.database_id else ():
         ids = {"srsubid": object_oid(each.subscription_id), "srrelid": object_oid(each.table_id)}
         yield {**ids, "srsubstate": found.state_of(each), "srsublsn": lsn_or_null(each.lsn)}
 
 
-def _activity(shown: CatalogView, found: Progress) -> Rows:
+def _activity(view: CatalogView, found: Progress) -> Rows:
     row, report = found.subscription, found.subscription.report
     fields: Fields = {"subid": object_oid(row.subscription_id), "subname": row.name}
     if not row.node_id or row.why:
@@ -59,25 +59,25 @@ def _activity(shown: CatalogView, found: Progress) -> Rows:
     }
 
 
-def _errors(shown: CatalogView, found: Progress) -> Rows:
+def _errors(view: CatalogView, found: Progress) -> Rows:
     row = found.subscription
     counts = {"apply_error_count": row.apply_errors, "sync_error_count": row.copy_errors}
     yield {"subid": object_oid(row.subscription_id), "subname": row.name, **counts}
 
 
-def _origin(shown: CatalogView, found: Progress) -> Rows:
+def _origin(view: CatalogView, found: Progress) -> Rows:
     number = found.subscription.subscription_id
     yield {"roident": object_oid(number), "roname": origin_name(number)}
 
 
-def _origin_status(shown: CatalogView, found: Progress) -> Rows:
+def _origin_status(view: CatalogView, found: Progress) -> Rows:
     number = found.subscription.subscription_id
     yield {"local_id": object_oid(number), "external_id": origin_name(number), "remote_lsn": lsn_text(found.origin.lsn)}
 
 
 def _fetching(rows_of: Callable[[CatalogView, Progress], Rows]) -> Callable[[CatalogView, Wanted], Awaitable[list[Fields]]]:
-    async def fetch(shown: CatalogView, wanted: Wanted) -> list[Fields]:
-        return [row for found in await all_progress(shown.execution.services.begin(), shown.catalog) for row in rows_of(shown, found)]
+    async def fetch(view: CatalogView, wanted: Wanted) -> list[Fields]:
+        return [row for found in await all_progress(view.execution.services.begin(), view.catalog) for row in rows_of(view, found)]
 
     return fetch
 

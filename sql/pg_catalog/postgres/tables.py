@@ -1,7 +1,7 @@
 """Lists the producers of the rows of schema `pg_catalog`.
 
-A producer of `_TABLES` yields the rows of the objects that a `Shown` lists, and these rows are kept (`kept_rows`).  If its table is kept by
-relation (`dsdb.sql.catalog.virtual.indexes`), it yields rows that belong to no relation only if `Shown.has_others`.
+A producer of `_TABLES` yields the rows of the objects that a `CatalogView` lists, and `row_cache` caches them.  If its table is cached by
+relation (`dsdb.sql.catalog.virtual.indexes`), it yields rows that belong to no relation only if `CatalogView.lists_non_relations`.
 
 Invariants:
 - A producer of `_FETCHED_TABLES` may give more rows than are wanted, never fewer.
@@ -123,7 +123,7 @@ _FETCHED_TABLES: Mapping[str, Callable[[CatalogView, Wanted], Awaitable[list[Fie
 _LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[CatalogView, int], Datum]]] = {
     "pg_class": {"reltuples": statistics_rows.estimated_rows, "relpages": relation_blocks}
 }
-"""The columns of kept rows that show the moment.  Each function gets the oid of a row, and returns None to leave the kept value."""
+"""The volatile columns of cached rows.  Each function gets the oid of a row, and returns None to leave the cached value."""
 _VIEWS_FROM = 12_000
 """The least oid of a view.  Columns of views can be NULL, and most columns of tables cannot."""
 
@@ -133,9 +133,9 @@ def is_fetched(table: TableDescriptor) -> bool:
     return table.name in _FETCHED_TABLES
 
 
-async def fetched_rows(shown: CatalogView, table: TableDescriptor, wanted: Wanted) -> list[Row]:
+async def fetched_rows(view: CatalogView, table: TableDescriptor, wanted: Wanted) -> list[Row]:
     """Return the rows of such a table.  Raises PortError."""
-    return list(_as_rows(table.name, await _FETCHED_TABLES[table.name](shown, wanted)))
+    return list(_as_rows(table.name, await _FETCHED_TABLES[table.name](view, wanted)))
 
 
 def catalog_rows(table: TableDescriptor) -> Callable[[CatalogView], Iterator[Row]]:
@@ -143,18 +143,18 @@ def catalog_rows(table: TableDescriptor) -> Callable[[CatalogView], Iterator[Row
     return partial(_produced, table.name)
 
 
-def with_live_columns(shown: CatalogView, table: TableDescriptor, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
-    """Return kept rows with the present values in the columns at some positions."""
+def with_live_columns(view: CatalogView, table: TableDescriptor, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
+    """Return cached rows with the present values in the columns at some positions."""
     for name, value_of in _LIVE_COLUMNS[table.name].items() if table.name in _LIVE_COLUMNS else ():
         names: Sequence[str] = _columns(table.name)[0]
         if (at := names.index(name)) in wanted:
-            values = [value_of(shown, oid) if isinstance(oid := row[names.index("oid")], int) else None for row in rows]
+            values = [value_of(view, oid) if isinstance(oid := row[names.index("oid")], int) else None for row in rows]
             rows = [row if value is None else (*row[:at], value, *row[at + 1 :]) for row, value in zip(rows, values)]
     return rows
 
 
-def _produced(name: str, shown: CatalogView) -> Iterator[Row]:
-    return _as_rows(name, _TABLES[name](shown) if name in _TABLES else ())
+def _produced(name: str, view: CatalogView) -> Iterator[Row]:
+    return _as_rows(name, _TABLES[name](view) if name in _TABLES else ())
 
 
 def _as_rows(name: str, rows: Iterable[Fields]) -> Iterator[Row]:

@@ -14,12 +14,12 @@ _TYPE_BITS = {BEFORE: 2, INSERT: 4, DELETE: 8, UPDATE: 16, TRUNCATE: 32, INSTEAD
 """As in pg_trigger.tgtype, where 1 means FOR EACH ROW."""
 
 
-def trigger_rows(shown: CatalogView) -> Rows:
+def trigger_rows(view: CatalogView) -> Rows:
     """Yield pg_trigger."""
-    for table in shown.tables():
+    for table in view.tables():
         for trigger in table.triggers:
             oid, numbers = trigger_oid(table, trigger), attribute_numbers(table)
-            parent = parent_of(shown, table)
+            parent = parent_of(view, table)
             above = row_triggers(parent).get(trigger.name)
             yield {
                 "oid": oid,
@@ -35,28 +35,28 @@ def trigger_rows(shown: CatalogView) -> Rows:
                 "tgnargs": len(trigger.arguments),
                 "tgattr": tuple([numbers[column_id] for column_id in trigger.update_columns]),
                 "tgargs": b"".join([argument.encode() + b"\0" for argument in trigger.arguments]),
-                "tgqual": None if trigger.condition is None else shown.display().trigger_condition(table, trigger),
+                "tgqual": None if trigger.condition is None else view.display().trigger_condition(table, trigger),
                 "tgoldtable": trigger.old_table,
                 "tgnewtable": trigger.new_table,
             }
 
 
-def trigger_definition(shown: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
+def trigger_definition(view: CatalogView, oid: int, is_pretty: bool = False) -> str | None:
     """Return what pg_get_triggerdef does."""
-    found = find_trigger(shown, oid)
-    return None if found is None else trigger_text(*found, shown.display(is_pretty=is_pretty))
+    found = find_trigger(view, oid)
+    return None if found is None else trigger_text(*found, view.display(is_pretty=is_pretty))
 
 
-def constraint_definition(shown: CatalogView, oid: int) -> str | None:
+def constraint_definition(view: CatalogView, oid: int) -> str | None:
     """Return what pg_get_constraintdef does for a constraint trigger; None if the oid is that of none."""
-    found = find_trigger(shown, oid)
+    found = find_trigger(view, oid)
     return f"TRIGGER{timing_text(found[1])}" if found is not None and found[1].is_constraint else None
 
 
-def find_trigger(shown: CatalogView, oid: int) -> tuple[TableDescriptor, TriggerDescriptor] | None:
+def find_trigger(view: CatalogView, oid: int) -> tuple[TableDescriptor, TriggerDescriptor] | None:
     """Find a trigger of the session's database by its oid."""
-    for table in filter(None, map(shown.catalog.table_by_id, table_ids_of_trigger(oid))):
-        for trigger in table.triggers if table.database_id == shown.database.database_id else ():
+    for table in filter(None, map(view.catalog.table_by_id, table_ids_of_trigger(oid))):
+        for trigger in table.triggers if table.database_id == view.database.database_id else ():
             if trigger_oid(table, trigger) == oid:
                 return table, trigger
     return None

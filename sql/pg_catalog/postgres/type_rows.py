@@ -63,43 +63,43 @@ _READER, _RECEIVER = 2_597, 2_598
 """Oids of the functions domain_in and domain_recv."""
 
 
-def type_rows(shown: CatalogView) -> Rows:
+def type_rows(view: CatalogView) -> Rows:
     """Yield pg_type."""
-    yield from _row_types(shown)
-    if not shown.has_others:
+    yield from _row_types(view)
+    if not view.lists_non_relations:
         return
-    for labels in shown.database.types:
+    for labels in view.database.types:
         type_ = SqlType(TypeName.ENUM, labels=labels)
         oid, array = type_oid(type_), type_oid(array_of(type_))
-        owner_id = shown.database.owner_of_type(labels.type_id)
-        owner_id = shown.database.owner_id if owner_id is None else owner_id
+        owner_id = view.database.owner_of_type(labels.type_id)
+        owner_id = view.database.owner_id if owner_id is None else owner_id
         place: Fields = {"typnamespace": schema_oid(labels.schema_id), "typowner": role_oid(owner_id)}
-        rights: Fields = {"typacl": object_list(shown, "T", Enum(shown.place, labels)), "typarray": array}
+        rights: Fields = {"typacl": object_list(view, "T", Enum(view.place, labels)), "typarray": array}
         yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | rights | {"oid": oid, "typname": labels.name}
         own: Fields = {"oid": array, "typname": array_name(labels.name), "typelem": oid}
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
-    yield from _domain_types(shown)
-    yield from _range_types(shown)
+    yield from _domain_types(view)
+    yield from _range_types(view)
     yield from _own_types()
     for entry in TYPE_ENTRIES:
-        place = {"typnamespace": shown.extension_schema_oid(EXTENSION_OF_TYPE.get(entry.oid))}
+        place = {"typnamespace": view.extension_schema_oid(EXTENSION_OF_TYPE.get(entry.oid))}
         yield _type(entry) | place | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
         if entry.array:
             yield _type(array_entry(entry)) | place | {"typelem": entry.oid}
 
 
-def _row_types(shown: CatalogView) -> Rows:
+def _row_types(view: CatalogView) -> Rows:
     """Yield the composite types and the row types of tables and views, with their arrays."""
-    holders: list[TableDescriptor | CompositeDescriptor] = [table for table in shown.tables() if not is_virtual(table)]
+    holders: list[TableDescriptor | CompositeDescriptor] = [table for table in view.tables() if not is_virtual(table)]
     row: Fields = _type(entry_of(RECORD)) | {"typtype": "c", "typcategory": "C"}
     rows: Fields = _type(entry_of(array_of(RECORD))) | {"typtype": "b", "typcategory": "A"}
-    for held in (*holders, *composites(shown)):
-        type_ = row_type_of(held) if isinstance(held, TableDescriptor) else held.defined_type
+    for desc in (*holders, *composites(view)):
+        type_ = row_type_of(desc) if isinstance(desc, TableDescriptor) else desc.defined_type
         oid, array = type_oid(type_), type_oid(array_of(type_))
-        place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
-        rights: Fields = {} if isinstance(held, TableDescriptor) else {"typacl": object_list(shown, "T", Composite(shown.place, held))}
-        yield row | place | rights | {"oid": oid, "typname": held.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
-        yield rows | place | {"oid": array, "typname": array_name(held.name), "typelem": oid}
+        place: Fields = {"typnamespace": schema_oid(desc.schema_id), "typowner": role_oid(desc.owner_id)}
+        rights: Fields = {} if isinstance(desc, TableDescriptor) else {"typacl": object_list(view, "T", Composite(view.place, desc))}
+        yield row | place | rights | {"oid": oid, "typname": desc.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
+        yield rows | place | {"oid": array, "typname": array_name(desc.name), "typelem": oid}
 
 
 def _own_types() -> Rows:
@@ -112,30 +112,30 @@ def _own_types() -> Rows:
         yield row | {"oid": oid, "typname": table.name, "typnamespace": SCHEMA_OIDS[OWN_TYPE_NAMES[oid][0]], "typrelid": table.table_id}
 
 
-def _domain_types(shown: CatalogView) -> Rows:
+def _domain_types(view: CatalogView) -> Rows:
     """Yield the domains, with their arrays."""
-    for domain in shown.members(DomainDescriptor):
+    for domain in view.members(DomainDescriptor):
         type_, base = domain.defined_type, domain.defined_type.base
         oid, array = type_oid(type_), type_oid(array_of(type_))
         place: Fields = {"typnamespace": schema_oid(domain.schema_id), "typowner": role_oid(domain.owner_id)}
         category = "A" if base.is_array else "E" if base.labels is not None else "C" if base.is_row else entry_of(base).category
         category = category if base.subtype is None else "R"
         own: Fields = {"oid": oid, "typname": domain.name, "typarray": array, "typcategory": category}
-        own["typacl"] = object_list(shown, "T", Domain(shown.place, domain))
-        yield _type(entry_of(base)) | place | own | domain_fields(shown, domain)
+        own["typacl"] = object_list(view, "T", Domain(view.place, domain))
+        yield _type(entry_of(base)) | place | own | domain_fields(view, domain)
         own = {"oid": array, "typname": array_name(domain.name), "typelem": oid, "typtype": "b", "typcategory": "A"}
         yield _type(array_entry(entry_of(base))) | place | own
 
 
-def _range_types(shown: CatalogView) -> Rows:
+def _range_types(view: CatalogView) -> Rows:
     """Yield users' ranges and multiranges, with their arrays."""
-    for held in shown.members(RangeTypeDescriptor):
-        oid, array = type_oid(held.defined_type), type_oid(array_of(held.defined_type))
-        like = entry_of(RANGE_FAMILIES[-1].multiple if held.is_multirange else RANGE_FAMILIES[-1].single)
-        place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
-        own: Fields = {"oid": oid, "typname": held.name, "typarray": array, "typacl": object_list(shown, "T", RangeType(shown.place, held))}
+    for desc in view.members(RangeTypeDescriptor):
+        oid, array = type_oid(desc.defined_type), type_oid(array_of(desc.defined_type))
+        like = entry_of(RANGE_FAMILIES[-1].multiple if desc.is_multirange else RANGE_FAMILIES[-1].single)
+        place: Fields = {"typnamespace": schema_oid(desc.schema_id), "typowner": role_oid(desc.owner_id)}
+        own: Fields = {"oid": oid, "typname": desc.name, "typarray": array, "typacl": object_list(view, "T", RangeType(view.place, desc))}
         yield _type(like) | place | own
-        yield _type(array_entry(like)) | place | {"oid": array, "typname": array_name(held.name), "typelem": oid}
+        yield _type(array_entry(like)) | place | {"oid": array, "typname": array_name(desc.name), "typelem": oid}
 
 
 def _type(entry: TypeEntry) -> Fields:
@@ -163,19 +163,19 @@ def _type(entry: TypeEntry) -> Fields:
     }
 
 
-def enum_rows(shown: CatalogView) -> Rows:
+def enum_rows(view: CatalogView) -> Rows:
     """Yield pg_enum: the labels of enum types."""
-    for labels in shown.database.types:
+    for labels in view.database.types:
         for place, label in enumerate(labels.labels, start=1):
             oids = {"oid": label_oid(labels.type_id, place), "enumtypid": object_oid(labels.type_id)}
             yield {**oids, "enumsortorder": float(place), "enumlabel": label}
 
 
-def range_rows(shown: CatalogView) -> Rows:
+def range_rows(view: CatalogView) -> Rows:
     """Yield pg_range.  No range has functions of its own."""
     for family in (
         *RANGE_FAMILIES,
-        *[family_of(each.defined_type) for each in shown.members(RangeTypeDescriptor) if not each.is_multirange],
+        *[family_of(each.defined_type) for each in view.members(RangeTypeDescriptor) if not each.is_multirange],
     ):
         ordering = ordering_class(family.subtype)
         yield {
@@ -197,10 +197,10 @@ def cast_rows(_: CatalogView) -> Rows:
         yield how | {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target)}
 
 
-def domain_fields(shown: CatalogView, domain: DomainDescriptor) -> dict[str, Datum]:
+def domain_fields(view: CatalogView, domain: DomainDescriptor) -> dict[str, Datum]:
     """Return the columns of pg_type in which a domain differs from its base."""
     base = domain.base
-    default = None if domain.default is None else shown.display().of_domain(domain.default, base)
+    default = None if domain.default is None else view.display().of_domain(domain.default, base)
     own: dict[str, Datum] = {"typnotnull": domain.is_required, "typdefault": default, "typdefaultbin": default}
     return base_fields(base) | own
 
@@ -219,9 +219,9 @@ def base_fields(base: SqlType) -> dict[str, Datum]:
     }
 
 
-def domain_constraint_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
+def domain_constraint_rows(view: CatalogView) -> Iterator[dict[str, Datum]]:
     """Yield the rows of pg_constraint."""
-    for domain in shown.members(DomainDescriptor):
+    for domain in view.members(DomainDescriptor):
         for oid, check in domain_check_oids(domain):
             yield {
                 "oid": oid,
@@ -232,20 +232,20 @@ def domain_constraint_rows(shown: CatalogView) -> Iterator[dict[str, Datum]]:
                 "conrelid": 0,
                 "convalidated": check.is_valid,
                 "conislocal": True,
-                "conbin": shown.display().of_domain(check.expression, domain.base),
+                "conbin": view.display().of_domain(check.expression, domain.base),
                 **dict.fromkeys(("confupdtype", "confdeltype", "confmatchtype"), " "),
             }
 
 
-def domain_check(shown: CatalogView, oid: int) -> tuple[DomainDescriptor, DomainCheck] | None:
+def domain_check(view: CatalogView, oid: int) -> tuple[DomainDescriptor, DomainCheck] | None:
     """Find the constraint with an oid."""
-    for domain in map(shown.catalog.member, table_ids_of_part(oid)):
+    for domain in map(view.catalog.member, table_ids_of_part(oid)):
         if isinstance(domain, DomainDescriptor) and (check := dict(domain_check_oids(domain)).get(oid)) is not None:
             return domain, check
     return None
 
 
-def domain_check_definition(shown: CatalogView, oid: int, *, is_pretty: bool) -> str | None:
+def domain_check_definition(view: CatalogView, oid: int, *, is_pretty: bool) -> str | None:
     """Return pg_get_constraintdef() of a domain's constraint; None for another oid."""
-    found = domain_check(shown, oid)
-    return None if found is None else check_text(*found, shown.display(is_pretty=is_pretty))
+    found = domain_check(view, oid)
+    return None if found is None else check_text(*found, view.display(is_pretty=is_pretty))

@@ -55,7 +55,7 @@ async def system_rows(execution: Execution, table: TableDescriptor) -> Sequence[
 async def answers_of(question: Awaitable[tuple[T, Sequence[str]]], execution: Execution) -> T:
     """Return the answers of all nodes to a question, and warn the client of each node that has not answered."""
     found, missing = await question
-    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     return found
 
 
@@ -248,8 +248,7 @@ async def _leases(execution: Execution) -> list[Row]:
 
 
 async def _transactions(execution: Execution) -> list[Row]:
-    found, missing = await execution.services.cluster.transactions()
-    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    found = await answers_of(execution.services.cluster.transactions(), execution)
     viewer = Viewer(execution)
     return [
         (
@@ -258,7 +257,7 @@ async def _transactions(execution: Execution) -> list[Row]:
             None if info.attempt is None else info.attempt.hex(),
             info.started_us,
             info.state,
-            info.statement if viewer.is_own(info.user) else HIDDEN,
+            info.statement if viewer.may_watch(info.user) else HIDDEN,
             None if info.read_timestamp is None else to_milliseconds(info.read_timestamp) * 1000,
             info.writes,
             info.bytes,
@@ -269,8 +268,7 @@ async def _transactions(execution: Execution) -> list[Row]:
 
 
 async def _sessions(execution: Execution) -> list[Row]:
-    found, missing = await execution.services.cluster.sessions()
-    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    found = await answers_of(execution.services.cluster.sessions(), execution)
     viewer = Viewer(execution)
     return [
         (
@@ -283,22 +281,21 @@ async def _sessions(execution: Execution) -> list[Row]:
             info.opened_us,
             info.state,
             info.since_us,
-            info.statement if viewer.is_own(info.user) else HIDDEN,
+            info.statement if viewer.may_watch(info.user) else HIDDEN,
         )
         for info in found
     ]
 
 
 async def _slow_statements(execution: Execution) -> list[Row]:
-    found, missing = await execution.services.cluster.slow_statements()
-    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    found = await answers_of(execution.services.cluster.slow_statements(), execution)
     viewer = Viewer(execution)
     return [
         (
             info.node_id,
             info.user,
             info.database,
-            *((info.statement, info.parameters) if viewer.is_own(info.user) else (HIDDEN, None)),
+            *((info.statement, info.parameters) if viewer.may_watch(info.user) else (HIDDEN, None)),
             info.runs,
             info.worst_ms,
             info.mean_ms,
@@ -309,30 +306,28 @@ async def _slow_statements(execution: Execution) -> list[Row]:
 
 
 async def _statement_statistics(execution: Execution) -> list[Row]:
-    found, missing = await execution.services.cluster.statements()
-    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    found = await answers_of(execution.services.cluster.statements(), execution)
     viewer = Viewer(execution)
     return [
         (
             info.node_id,
             info.user,
             info.database,
-            info.statement if viewer.is_own(info.user) else HIDDEN,
+            info.statement if viewer.may_watch(info.user) else HIDDEN,
             info.runs,
             info.errors,
             info.total_ms,
             info.mean_ms,
             info.worst_ms,
             info.last_us,
-            *((info.example, info.parameters) if viewer.is_own(info.user) else (None, None)),
+            *((info.example, info.parameters) if viewer.may_watch(info.user) else (None, None)),
         )
         for info in found
     ]
 
 
 async def _node_history(execution: Execution) -> list[Row]:
-    found, missing = await execution.services.cluster.history()
-    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    found = await answers_of(execution.services.cluster.history(), execution)
     return [
         (
             *(sample.node_id, sample.ended_us, round(sample.seconds, 3)),
@@ -345,8 +340,7 @@ async def _node_history(execution: Execution) -> list[Row]:
 
 async def _audit(execution: Execution) -> list[Row]:
     check_superuser(execution.access, "read the audit log")
-    found, missing = await execution.services.cluster.audit()
-    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    found = await answers_of(execution.services.cluster.audit(), execution)
     return [msgspec.structs.astuple(event) for event in found]
 
 
@@ -359,8 +353,7 @@ async def _events(execution: Execution) -> list[Row]:
 
 
 async def _locks(execution: Execution) -> list[Row]:
-    found, missing = await execution.services.cluster.locks()
-    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    found = await answers_of(execution.services.cluster.locks(), execution)
     names = TableNames(Viewer(execution))
     return [
         (info.range_id, *names.of_row(info.key), info.holder.hex(), info.holder_node, info.since_us, info.waiters, _words(info.strength))

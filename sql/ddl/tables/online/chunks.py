@@ -46,27 +46,27 @@ from dsdb.storage.keys import Span
 
 T = TypeVar("T")
 CONFLICTS_MAX = 100
-"""Conflicts of one part with other transactions, after which the change fails."""
+"""Conflicts of one chunk with other transactions, after which the change fails."""
 UNAVAILABLE_S = 60.0
-"""How long a part is tried while its rows cannot be reached."""
+"""How long a chunk is tried while its rows cannot be reached."""
 PAUSE_S = 0.005
 PAUSE_MAX_S = 0.5
 SLICE_ROWS = 1_024
 """Rows for which an expression is computed between two checkpoints: some milliseconds of work."""
-PART_ROWS_MIN = 64
+CHUNK_ROWS_MIN = 64
 
 
-class WorkParts(Protocol):
-    """Runs parts of the work."""
+class ChunkRunner(Protocol):
+    """Runs chunks of the work."""
 
     is_block: bool
-    """Whether all parts belong to the open transaction."""
+    """Whether all chunks belong to the open transaction."""
     values: Sequence[Datum]
     """Values of now() and its relatives (`bind.scalars.binder.STATEMENT_VALUES`)."""
     note: Callable[[int], None]
     """Counts rows that were read, for SHOW JOBS."""
 
-    async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def run(self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with a transaction that commits after it.  It may be called several times.  Raises what it raises, PortError."""
 
     def reader(self) -> Transaction:
@@ -76,8 +76,8 @@ class WorkParts(Protocol):
         """Take the next values of a sequence."""
 
 
-class BlockParts:
-    """Implements WorkParts in the open transaction."""
+class BlockChunks:
+    """Implements ChunkRunner in the open transaction."""
 
     is_block = True
 
@@ -91,9 +91,9 @@ class BlockParts:
         """Return the transaction."""
         return self._execution.txn
 
-    async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def run(self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with the transaction."""
-        found = await part(self._execution.txn)
+        found = await chunk(self._execution.txn)
         if self._execution.txn.is_full:
             await self._execution.flush()
         return found
@@ -103,8 +103,8 @@ class ChangeGoneError(Exception):
     """The work is no longer due: another node has done it, or the change is being undone or has ended."""
 
 
-class OnlineParts:
-    """Implements WorkParts with transactions of their own.
+class OnlineChunks:
+    """Implements ChunkRunner with transactions of their own.
 
     is_due: whether the work is to be done in a version of the catalogue; now: value of now() in microseconds since the epoch.
     """
@@ -123,14 +123,14 @@ class OnlineParts:
         """Return a new transaction."""
         return self._services.begin()
 
-    async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def run(self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with a new transaction, and commit.  Raises ChangeGoneError."""
         give_up_at = trio.current_time() + UNAVAILABLE_S
         conflicts = failures = 0
         while True:
             try:
                 async with self._pace.step():
-                    return await self._attempt(part)
+                    return await self._attempt(chunk)
             except (TransactionRetryError, DeadlineExceededError) as error:
                 conflicts += 1
                 if conflicts == CONFLICTS_MAX:
@@ -138,20 +138,20 @@ class OnlineParts:
                 if isinstance(error, DeadlineExceededError):
                     await self._services.catalogs.renew()
             except (RangeUnavailableError, AmbiguousCommitError):
-                # A part can be repeated, whether or not it has committed.
+                # A chunk can be repeated, whether or not it has committed.
                 failures += 1
                 if trio.current_time() > give_up_at:
                     raise
             await trio.sleep(min(PAUSE_S * conflicts + PAUSE_MAX_S * failures, PAUSE_MAX_S))
 
-    async def _attempt(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def _attempt(self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
         catalogs = self._services.catalogs
         catalog = await catalogs.acquire()
         txn = self._services.begin()
         try:
             if not self._is_due(catalog):
                 raise ChangeGoneError
-            found = await part(txn)
+            found = await chunk(txn)
             await txn.commit(deadline=catalog.lease_expiration)
             return found
         finally:
@@ -167,10 +167,10 @@ def positions_in(table: TableDescriptor, expressions: Iterable[str]) -> list[int
     return [at for at, column in enumerate(table.columns) if reads_row or column.name in names]
 
 
-async def ranges_of(rows: TableRows, services: Services, parts: WorkParts) -> AsyncGenerator[tuple[Span, Transaction], None]:
+async def ranges_of(rows: TableRows, services: Services, runner: ChunkRunner) -> AsyncGenerator[tuple[Span, Transaction], None]:
     """Yield the table's span in each range, and the transaction that is to read it."""
     for info in await services.cluster.ranges(rows.span):
-        yield Span(max(info.start_key, rows.span.start), min(info.end_key, rows.span.end)), parts.reader()
+        yield Span(max(info.start_key, rows.span.start), min(info.end_key, rows.span.end)), runner.reader()
 
 
 async def read_span(
@@ -192,14 +192,14 @@ async def read_span(
 
 
 async def read_rows(
-    rows: TableRows, positions: Collection[int], services: Services, parts: WorkParts
+    rows: TableRows, positions: Collection[int], services: Services, runner: ChunkRunner
 ) -> AsyncGenerator[pa.RecordBatch, None]:
     """Yield what `read_span` yields, for the whole table."""
-    async with aclosing(ranges_of(rows, services, parts)) as ranges:
+    async with aclosing(ranges_of(rows, services, runner)) as ranges:
         async for span, txn in ranges:
             async with aclosing(read_span(rows, positions, span, services, txn)) as batches:
                 async for batch in batches:
-                    parts.note(batch.num_rows)
+                    runner.note(batch.num_rows)
                     yield batch
 
 
@@ -209,8 +209,8 @@ def sliced_rows(rows: TableRows, batch: pa.RecordBatch, positions: Collection[in
         yield list(datum_rows(rows.layout.columns, batch.slice(begin, SLICE_ROWS), positions))
 
 
-class PartSize:
-    """The number of rows in a part.  It grows while parts commit, and shrinks when they conflict with statements."""
+class ChunkSize:
+    """The number of rows in a chunk.  It grows while chunks commit, and shrinks when they conflict with statements."""
 
     def __init__(self, rows: int, rows_max: int) -> None:
         self.rows = min(rows, rows_max)
@@ -219,14 +219,14 @@ class PartSize:
         """Whether an attempt has begun since the last commit."""
 
     def begin_attempt(self) -> int:
-        """Return the size for an attempt at a part."""
+        """Return the size for an attempt at a chunk."""
         if self._is_tried:
-            self.rows = max(min(PART_ROWS_MIN, self.rows), self.rows // 2)
+            self.rows = max(min(CHUNK_ROWS_MIN, self.rows), self.rows // 2)
         self._is_tried = True
         return self.rows
 
     def note_commit(self) -> None:
-        """Let the next part be larger."""
+        """Let the next chunk be larger."""
         self.rows, self._is_tried = min(self.rows + self.rows // 4, self._rows_max), False
 
 
@@ -236,13 +236,13 @@ async def in_thread(txn: Transaction, rows: TableRows, work: Callable[[], T]) ->
     return work() if writer is None else await writer.run_in_thread(work)
 
 
-async def write_part(txn: Transaction, rows: TableRows, ordered: Ordered, parts: WorkParts) -> None:
+async def write_chunk(txn: Transaction, rows: TableRows, ordered: Ordered, runner: ChunkRunner) -> None:
     """Put or delete about as many rows as a block takes.  Raises PortError, SqlErrors about values."""
     keys = ordered.keys
     if len(keys) >= bulk_limits.PART_BLOCK_ROWS_MIN and (writer := txn.block_writer(rows.layout)) is not None:
         await writer.begin(keys[0], keys[-1])
         ordered = ordered.take(await writer.change(keys, ordered.columns, ordered.actions))
-        if ordered.keys and not parts.is_block:
+        if ordered.keys and not runner.is_block:
             raise TransactionRetryError("another transaction has locked a row of the table", ordered.keys[0])
     await write_singly(txn, rows, ordered)
 
@@ -250,8 +250,8 @@ async def write_part(txn: Transaction, rows: TableRows, ordered: Ordered, parts:
 async def write_singly(txn: Transaction, rows: TableRows, ordered: Ordered) -> None:
     """Write rows through the transaction's buffer, whether or not their keys exist."""
     for places in slices(range(len(ordered.keys)), 1) if ordered.keys else ():
-        part = ordered.part(places.start, places.stop)
-        for key, value, action in zip(part.keys, values_of(rows, part.batch()), part.actions.tolist()):
+        chunk = ordered.part(places.start, places.stop)
+        for key, value, action in zip(chunk.keys, values_of(rows, chunk.batch()), chunk.actions.tolist()):
             if action == RowAction.DELETE:
                 txn.delete(key)
             else:

@@ -1,7 +1,7 @@
 """Compares indexes with their tables, entry by entry.
 
     rows of the table ─▶ their entries ─┐
-                                        ├─▶ number and sum of hashes, in each of BUCKETS parts ─▶ parts that differ ─▶ their entries, by key
+                                        ├─▶ number and sum of hashes, in each bucket ─▶ buckets that differ ─▶ their entries, by key
     stored entries ─────────────────────┘
 
 In tests, after anything that changes rows:  `assert connection.execute("SHOW CONSISTENCY FROM INDEXES").fetchall() == []`
@@ -9,7 +9,7 @@ In tests, after anything that changes rows:  `assert connection.execute("SHOW CO
 Invariants:
 - Both sides are read at one timestamp, so concurrent writes cause no difference.
 - Keys and values are compared as stored.  Memory does not grow with the table.
-- The comparison takes at most about half of the time of the event loops, a few milliseconds at once, because it runs on live clusters.
+- The comparison takes at most about half of the time of the event loops, in steps of milliseconds, because it runs on live clusters.
 """
 
 from collections.abc import AsyncGenerator, Sequence
@@ -23,7 +23,7 @@ import trio
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.ddl.tables.online.index_fill import read_entries
+from dsdb.sql.ddl.tables.online.index_backfill import read_entries
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.table_rows import TableRows
@@ -34,10 +34,10 @@ from dsdb.storage.encoding.row_codec import codec_for
 from dsdb.storage.keys import Span, key_after
 
 PAGE_ROWS = 1_024
-"""Entries that are read or computed at once: some milliseconds of work."""
+"""Entries that are read or computed in one step: some milliseconds of work."""
 BUCKETS = 4_096
 BUCKETS_LISTED_MAX = 16
-"""Parts whose entries are compared one by one."""
+"""Buckets whose entries are compared one by one."""
 DIFFERENCES_MAX = 10
 """Differences that are named for one index."""
 _Entry: TypeAlias = tuple[bytes, bytes]
@@ -79,10 +79,10 @@ class _Comparison:
     async def differences(self) -> list[Difference]:
         """Return the first differences, by key."""
         wanted, found = await _sums(self._computed()), await _sums(self._stored())
-        parts = np.flatnonzero((wanted != found).any(axis=0))[:BUCKETS_LISTED_MAX]
-        if not len(parts):
+        buckets = np.flatnonzero((wanted != found).any(axis=0))[:BUCKETS_LISTED_MAX]
+        if not len(buckets):
             return []
-        chosen = frozenset(parts.tolist())
+        chosen = frozenset(buckets.tolist())
         return _differences(self._entries.rows, await _listed(self._computed(), chosen), await _listed(self._stored(), chosen))
 
     async def _computed(self) -> AsyncGenerator[_Page, None]:
@@ -112,26 +112,26 @@ class _Comparison:
 
 
 async def _sums(pages: AsyncGenerator[_Page, None]) -> _Numbers:
-    """Return the number of entries in each part, and the sum of their hashes."""
+    """Return the number of entries in each bucket, and the sum of their hashes."""
     sums = np.zeros((2, BUCKETS), np.uint64)
     async with aclosing(pages):
         async for keys, values in pages:
-            parts = _parts(keys)
-            np.add.at(sums[0], parts, np.uint64(1))
-            np.add.at(sums[1], parts, np.fromiter(map(hash, zip(keys, values)), np.int64, len(keys)).view(np.uint64))
+            buckets = _buckets(keys)
+            np.add.at(sums[0], buckets, np.uint64(1))
+            np.add.at(sums[1], buckets, np.fromiter(map(hash, zip(keys, values)), np.int64, len(keys)).view(np.uint64))
     return sums
 
 
 async def _listed(pages: AsyncGenerator[_Page, None], chosen: frozenset[int]) -> list[_Entry]:
-    """Return the entries in some parts."""
+    """Return the entries in some buckets."""
     found: list[_Entry] = []
     async with aclosing(pages):
         async for keys, values in pages:
-            found += [(key, value) for part, key, value in zip(_parts(keys).tolist(), keys, values) if part in chosen]
+            found += [(key, value) for bucket, key, value in zip(_buckets(keys).tolist(), keys, values) if bucket in chosen]
     return found
 
 
-def _parts(keys: Sequence[bytes]) -> _Numbers:
+def _buckets(keys: Sequence[bytes]) -> _Numbers:
     return np.fromiter(map(hash, keys), np.int64, len(keys)).view(np.uint64) % BUCKETS
 
 

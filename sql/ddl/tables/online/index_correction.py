@@ -1,8 +1,8 @@
 """Makes an index equal to its table while statements maintain it: finds the entries that differ, and corrects them.
 
-    rows of the table ─▶ their entries ─▶ number and hash, in each of BUCKETS parts ─┐
-                                                                                     ├─▶ parts that differ ─▶ their entries ─▶ corrected
-    stored entries ─────────────────────▶ number and hash, in each of BUCKETS parts ─┘     and again, until all parts are equal
+    rows of the table ─▶ their entries ─▶ count and hash of each bucket ─┐
+                                                                         ├─▶ buckets that differ ─▶ their entries ─▶ corrected
+    stored entries ─────────────────────▶ count and hash of each bucket ─┘     and again, until all buckets are equal
 
 The engine computes the hashes where the rows lie.  Entries of an index with expressions or a WHERE clause, and of an inverted
 one, are computed here.
@@ -25,8 +25,8 @@ import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
-from dsdb.sql.ddl.tables.online.chunks import PartSize, WorkParts, write_part
-from dsdb.sql.ddl.tables.online.index_fill import read_entries
+from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, ChunkSize, write_chunk
+from dsdb.sql.ddl.tables.online.index_backfill import read_entries
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.writes.ordered_rows import Ordered
@@ -46,7 +46,7 @@ T = TypeVar("T")
 BUCKETS = 262_144
 LISTED_BUCKETS_MAX = 65_536
 LISTED_ROWS_MAX = 500_000
-"""Parts that are compared entry by entry in one round, and about the most entries in them."""
+"""Buckets that are compared entry by entry in one round, and about the most entries in them."""
 CORRECTED_ROWS, CORRECTED_ROWS_MAX = 128, 4_096
 CORRECTED_BYTES_MAX = 2 << 20
 """Entries that the first transaction corrects, and that later ones correct at most."""
@@ -57,7 +57,7 @@ _HASHED = {Kind.INT: "CAST({} AS BIGINT)", **dict.fromkeys((Kind.DATE, Kind.TIME
 U = TypeVar("U")
 
 
-async def correct_index(target: Target, index_id: int, binder: StatementBinder, services: Services, parts: WorkParts) -> None:
+async def correct_index(target: Target, index_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
     """Add missing entries, and remove and replace wrong ones.  Raises UniqueViolationError, PortError."""
     index = target.table.index(index_id)
     assert index is not None, "an index of the table"
@@ -67,9 +67,9 @@ async def correct_index(target: Target, index_id: int, binder: StatementBinder, 
         repeats = repeats + 1 if found == last else 0
         if repeats > REPEATS_MAX:
             raise DataCorruptedError(f'could not create index "{index.name}", because it differs from its table')
-        size, begin = PartSize(CORRECTED_ROWS, max(1, min(CORRECTED_ROWS_MAX, CORRECTED_BYTES_MAX // max(map(len, found))))), 0
+        size, begin = ChunkSize(CORRECTED_ROWS, max(1, min(CORRECTED_ROWS_MAX, CORRECTED_BYTES_MAX // max(map(len, found))))), 0
         while begin < len(found):
-            begin = await parts.run(partial(correction.correct_part, found, begin, size, parts))
+            begin = await runner.run(partial(correction.correct_chunk, found, begin, size, runner))
             size.note_commit()
         last = found
 
@@ -114,7 +114,7 @@ class _Correction:
         return counts, hashes
 
     async def _values(self, txn: Transaction, buckets: Sequence[int], *, is_stored: bool) -> set[bytes]:
-        """Return the entries of some parts, as stored values."""
+        """Return the entries of some buckets, as stored values."""
         query = f"SELECT {', '.join(self._names)} FROM ({self._hashed}) WHERE CAST(h % {BUCKETS} AS BIGINT) IN (SELECT part FROM listed)"
         listed = pa.table({"part": pa.array(buckets, pa.int64())})
         found: set[bytes] = set()
@@ -150,13 +150,13 @@ class _Correction:
 
     # ---- Correcting ----
 
-    async def correct_part(self, found: Sequence[bytes], begin: int, size: PartSize, parts: WorkParts, txn: Transaction) -> int:
+    async def correct_chunk(self, found: Sequence[bytes], begin: int, size: ChunkSize, runner: ChunkRunner, txn: Transaction) -> int:
         """Correct the next differences, and return the place after them.  Raises UniqueViolationError."""
         rows = self._entries.rows
         some = await _each(rows.decode, found[begin : begin + size.begin_attempt()])
         if changes := await self._changes(some, txn):
             keys, values, actions = zip(*changes)
-            await write_part(txn, rows, Ordered(list(keys), rows.decode_batch(values).columns, np.array(actions, np.uint8), True), parts)
+            await write_chunk(txn, rows, Ordered(list(keys), rows.decode_batch(values).columns, np.array(actions, np.uint8), True), runner)
         return begin + len(some)
 
     async def _changes(self, some: Sequence[Row], txn: Transaction) -> list[tuple[bytes, bytes, RowAction]]:

@@ -1,4 +1,4 @@
-"""Leads a table through a schema change while statements use it.
+"""The job that takes a table through the steps of a schema change while statements use it.
 
     begin_change      first version, with a PendingChange in the descriptor, and the job's row
     OnlineChange.run  next step: its work ▸ publish its version ▸ … ▸ last version, without PendingChange, and the job's result
@@ -6,12 +6,12 @@
 
 Invariants:
 - The catalogue says how far the change has come.  So any node can continue it, and two that do so at the same time do no harm.
-- A failure that may pass, as when a range has no leader, only repeats the work.  A change that fails otherwise, also by a bug, is
+- A transient failure, as when a range has no leader, only repeats the work.  A change that fails otherwise, also by a bug, is
   undone whole.  Once no work is left, it cannot be cancelled any more.
-- In `postgres` mode, the client's statement has the table's lock during each step that would fail an open writer (`locks.changes`).
+- In `postgres` mode, the client's statement has the table's lock during each step that would fail an open writer (`core.locks`).
 - While the node lives, the job's row gets a heartbeat every BEAT_S (`dsdb.jobs.schema_changes` takes over silent jobs).
 
-Not here: which steps a change has (`catalog.transition`), their work (`table_work`), and changes without steps (`whole_change`).
+Not here: which steps a change has (`catalog.transition`), their work (`table_work`), and changes without steps (`statement_job`).
 """
 
 import logging
@@ -34,9 +34,9 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
 from dsdb.sql.catalog.transition import Step, Work, WorkKind, decode_target, encode_target, has_work, next_step
 from dsdb.sql.ddl.core.locks import JobLocks
-from dsdb.sql.ddl.tables.online.chunks import ChangeGoneError, OnlineParts
+from dsdb.sql.ddl.tables.online.chunks import ChangeGoneError, OnlineChunks
+from dsdb.sql.ddl.tables.online.statement_job import StatementJob, reopen
 from dsdb.sql.ddl.tables.online.table_work import TableWork
-from dsdb.sql.ddl.tables.online.whole_change import WholeChange, reopen
 from dsdb.sql.errors import (
     CannotConnectNowError,
     DiskFullError,
@@ -85,7 +85,7 @@ def begin_change(editor: CatalogEditor, old: TableDescriptor, new: TableDescript
     return job
 
 
-def begin_whole_change(
+def begin_statement_job(
     editor: CatalogEditor, table: TableDescriptor, target: TableDescriptor, statement: JobStatement, services: Services
 ) -> SchemaJob:
     """Put the begin of a change without steps into the editor, and return its job."""
@@ -111,7 +111,7 @@ def _new_job(editor: CatalogEditor, table: TableDescriptor, text: str, services:
 
 
 class _Position(msgspec.Struct, frozen=True):
-    """Where a change stands.
+    """The state of a change.
 
     work: to be done before the next version; needs_fence: statements cannot use the present version beside the next one; is_over: there is
     no next version.
@@ -154,7 +154,7 @@ class OnlineChange:
         self._beating = trio.CancelScope(shield=True)
 
     async def run(self) -> None:
-        """Lead the table to the end of the change.  Raises the SqlError for which it was undone.
+        """Run the change to its end.  Raises the SqlError for which it was undone.
 
         *Cancellation* undoes the change of a statement, or waits for its end if it can no longer be undone.  Any other goes on elsewhere,
         and so does that of a statement if the node stops.
@@ -187,7 +187,7 @@ class OnlineChange:
             if self._is_own:  # the job runner keeps the claim of an adopted job
                 nursery.start_soon(self._keep_claim)
             try:
-                await self._lead()
+                await self._run_steps()
             except BaseException:
                 if self._is_own and self._services.is_stopping:
                     self._left = _STOPPING
@@ -199,12 +199,12 @@ class OnlineChange:
                     self._left = "whether the change is undone is not known"
                     await self._ask_to_undo()
                     self._left = ""
-                    await self._lead()
+                    await self._run_steps()
                 raise
             finally:
                 self._beating.cancel()
 
-    async def _lead(self) -> None:
+    async def _run_steps(self) -> None:
         """Go on to the end of the change, or back to its begin if `_failure` is set."""
         while not (position := await self._advance()).is_over:
             assert position.table is not None, "else it is over"
@@ -222,8 +222,8 @@ class OnlineChange:
                 if self._services.is_stopping:
                     self._left = _STOPPING  # the error may come from the stop
                     return
-                is_passing = isinstance(error, CannotConnectNowError | UnknownOutcomeError)
-                if is_passing and trio.current_time() < self._progressed_at + UNAVAILABLE_S:
+                is_transient = isinstance(error, CannotConnectNowError | UnknownOutcomeError)
+                if is_transient and trio.current_time() < self._progressed_at + UNAVAILABLE_S:
                     self._job = msgspec.structs.replace(self._job, rows=0)
                     await trio.sleep(_PAUSE_S)  # the next round does the work again
                 else:
@@ -341,12 +341,12 @@ class OnlineChange:
             whole = table.pending[0].whole
             if whole is None:
                 binder = StatementBinder(catalog, _owners_session(table, database.name, catalog), (), 0).as_root()
-                parts = OnlineParts(self._services, is_due, self._note, self._job.began_us)
-                await TableWork(table, binder, self._services, parts).do(work)
+                runner = OnlineChunks(self._services, is_due, self._note, self._job.began_us)
+                await TableWork(table, binder, self._services, runner).do(work)
                 return
             if not self._is_own:
                 await reopen(table, self._services)
-            await WholeChange(self._job, whole, lambda: self._described(JobState.SUCCEEDED), self._note).run(database.name, self._services)
+            await StatementJob(self._job, whole, lambda: self._described(JobState.SUCCEEDED), self._note).run(database.name, self._services)
         except (PortError, CorruptionError) as error:
             raise to_sql_error(error, catalog, Access(catalog, ROOT.name, ROOT)) from error
         except (SqlError, ChangeGoneError):

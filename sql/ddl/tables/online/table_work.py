@@ -1,8 +1,8 @@
-"""Does the work of a schema change on the rows of a table: fills and validates what statements already maintain.
+"""Backfills and validates the new indexes, columns and constraints of a table, which statements already maintain.
 
-    Work (`catalog.transition`) ─┬ an index      `index_fill`, `index_correction`
-                                 ├ a column      `column_fill`
-                                 └ a constraint  its columns of all rows (`stored_rows`) ─▶ the error of a row that violates it
+    Work (`catalog.transition`) ─┬ an index      `index_backfill`, `index_correction`
+                                 ├ a column      `column_backfill`
+                                 └ a constraint  its columns of all rows (`chunks`) ─▶ the error of a row that violates it
 
 Invariants:
 - Work may be repeated, and then changes nothing.
@@ -19,10 +19,10 @@ from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.transition import Work, WorkKind
-from dsdb.sql.ddl.tables.online.chunks import WorkParts, positions_in, ranges_of, read_rows, read_span, sliced_rows
-from dsdb.sql.ddl.tables.online.column_fill import ColumnFill
+from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, positions_in, ranges_of, read_rows, read_span, sliced_rows
+from dsdb.sql.ddl.tables.online.column_backfill import ColumnBackfill
+from dsdb.sql.ddl.tables.online.index_backfill import load_index
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
-from dsdb.sql.ddl.tables.online.index_fill import load_index
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, NotNullViolationError, concerning
 from dsdb.sql.execute.writes.foreign_keys import check_parents
@@ -43,34 +43,34 @@ _PHASES = {WorkKind.LOAD_INDEX: _BUILDING, WorkKind.FILL_INDEX: _BUILDING, WorkK
 class TableWork:
     """Does work on one version of a table."""
 
-    def __init__(self, table: TableDescriptor, binder: StatementBinder, services: Services, parts: WorkParts) -> None:
+    def __init__(self, table: TableDescriptor, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
         self._table = table
         self._binder = binder
         self._services = services
-        self._parts = parts
+        self._runner = runner
         self._target = Target(table, binder.database.name)
 
     async def do(self, work: Work) -> None:
         """Do one piece of work.  Raises SqlErrors about the first row that is wrong, PortError."""
-        with index_progress(work, self._binder.database.name, self._table.table_id, self._parts, self._services.cluster.counters):
+        with index_progress(work, self._binder.database.name, self._table.table_id, self._runner, self._services.cluster.counters):
             await self._do(work)
 
     async def _do(self, work: Work) -> None:
-        target, parts = self._target, self._parts
+        target, runner = self._target, self._runner
         match work.kind:
             case WorkKind.LOAD_INDEX:
-                if not parts.is_block:  # there, the next work loads it
-                    await load_index(target, int(work.object), self._binder, self._services, parts)
+                if not runner.is_block:  # there, the next work loads it
+                    await load_index(target, int(work.object), self._binder, self._services, runner)
             case WorkKind.FILL_INDEX:
-                if parts.is_block:
-                    await load_index(target, int(work.object), self._binder, self._services, parts)
+                if runner.is_block:
+                    await load_index(target, int(work.object), self._binder, self._services, runner)
                 elif self._index(int(work.object)).refuses_rows:
-                    # It must be complete before it is enforced.  Other indexes are corrected by their validation, which follows at once.
+                    # It must be complete before it is enforced.  Other indexes are corrected by their validation, which follows next.
                     await self._correct_index(int(work.object))
             case WorkKind.FILL_COLUMN:
-                await ColumnFill(target, int(work.object), self._binder, self._services, parts).run()
+                await ColumnBackfill(target, int(work.object), self._binder, self._services, runner).run()
             case WorkKind.VALIDATE_INDEX:
-                if not parts.is_block:
+                if not runner.is_block:
                     await self._correct_index(int(work.object))
                 await self._validate_rule(self._index(int(work.object)))
             case WorkKind.VALIDATE_CHECK:
@@ -86,18 +86,18 @@ class TableWork:
         return index
 
     async def _correct_index(self, index_id: int) -> None:
-        await correct_index(self._target, index_id, self._binder, self._services, self._parts)
+        await correct_index(self._target, index_id, self._binder, self._services, self._runner)
 
     async def _validate_rule(self, index: IndexDescriptor) -> None:
         """Look for conflicts in the complete index of an EXCLUDE or DEFERRABLE constraint, which has taken them without an error."""
         if index.exclusion:
             bound = bind_index(index, self._target, self._binder)
             assert isinstance(bound, ExclusionEntries), index
-            if (conflict := await any_conflict(bound.rule, None, self._parts.reader())) is not None:
+            if (conflict := await any_conflict(bound.rule, None, self._runner.reader())) is not None:
                 raise error_of_old_row(bound.rule.violation(conflict.existing, conflict.new))
         elif index.is_deferrable:
             entries = bind_index(index, self._target, self._binder).rows
-            if found := await all_duplicates(entries, self._parts.reader(), limit=1):
+            if found := await all_duplicates(entries, self._runner.reader(), limit=1):
                 raise error_of_old_row(duplicate_entry(entries, found[0]))
 
     async def _validate_check(self, check: CheckDescriptor) -> None:
@@ -116,15 +116,15 @@ class TableWork:
 
     async def _validate_not_null(self, column: ColumnDescriptor) -> None:
         position = self._table.columns.index(column)
-        async with aclosing(read_rows(self._target.rows, [position], self._services, self._parts)) as batches:
+        async with aclosing(read_rows(self._target.rows, [position], self._services, self._runner)) as batches:
             async for batch in batches:
                 if batch.column(position).null_count:
                     raise error_of_old_row(concerning(NotNullViolationError("a row has NULL"), self._table, column=column.name))
 
     async def check_rows(self, check: Callable[[Row, Sequence[Datum]], object], positions: Sequence[int]) -> None:
         """Call a function with each row of the table, and the statement's values.  positions: of the columns that it reads."""
-        rows, values = self._target.rows, self._parts.values
-        async with aclosing(read_rows(rows, positions, self._services, self._parts)) as batches:
+        rows, values = self._target.rows, self._runner.values
+        async with aclosing(read_rows(rows, positions, self._services, self._runner)) as batches:
             async for batch in batches:
                 for part in sliced_rows(rows, batch, positions):
                     for row in part:
@@ -135,12 +135,12 @@ class TableWork:
         """Check the distinct values of each range, at the timestamp at which they were read."""
         rows, present = self._target.rows, set[bytes]()
         positions = [at for at, column in enumerate(self._table.columns) if column.column_id in key.columns]
-        async with aclosing(ranges_of(rows, self._services, self._parts)) as ranges:
+        async with aclosing(ranges_of(rows, self._services, self._runner)) as ranges:
             async for span, txn in ranges:
                 distinct: list[pa.RecordBatch] = []
                 async with aclosing(read_span(rows, positions, span, self._services, txn)) as batches:
                     async for batch in batches:
-                        self._parts.note(batch.num_rows)
+                        self._runner.note(batch.num_rows)
                         distinct.append(batch.take(first_of_each([batch.column(at) for at in positions])))
                 for part in chain.from_iterable(sliced_rows(rows, batch, positions) for batch in distinct):
                     await check_parents(self._table, key.name, part, self._binder.catalog, txn, present)
@@ -148,20 +148,20 @@ class TableWork:
 
 
 @contextmanager
-def index_progress(work: Work, database: str, table_id: int, parts: WorkParts, counters: Counters) -> Iterator[None]:
-    """Show a piece of work, if it concerns an index, with the rows that its parts read."""
+def index_progress(work: Work, database: str, table_id: int, runner: ChunkRunner, counters: Counters) -> Iterator[None]:
+    """Show a piece of work, if it concerns an index, with the rows that its chunks read."""
     if work.kind not in _PHASES:
         yield
         return
-    note, progress = parts.note, Progress(Command.CREATE_INDEX, database, table_id, int(work.object), _PHASES[work.kind])
+    note, progress = runner.note, Progress(Command.CREATE_INDEX, database, table_id, int(work.object), _PHASES[work.kind])
 
     def note_both(rows: int) -> None:
         progress.rows += rows
         note(rows)
 
-    parts.note = note_both
+    runner.note = note_both
     try:
         with counters.showing(progress):
             yield
     finally:
-        parts.note = note
+        runner.note = note

@@ -6,7 +6,7 @@ import re
 from dsdb.sql.errors import CheckViolationError, ExclusionViolationError, NotNullViolationError, SqlError, UniqueViolationError
 
 _ROW = re.compile(r"^Row \d+ of what was given(, column .*?)?\.( |$)")
-"""What `loads` says about rows that a client has sent."""
+"""The sentence by which the error of a load names a row that a client has sent."""
 
 
 def error_of_old_row(error: SqlError) -> SqlError:

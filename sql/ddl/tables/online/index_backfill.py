@@ -1,4 +1,4 @@
-"""Loads a new index: many entries at once, while no statement writes any.
+"""Backfills a new index by a bulk load, before statements maintain it.
 
     ranges of the table ─▶ entries ─▶ sorted, if many by runs in a file ─▶ spans of keys ─▶ columnar blocks, a transaction for each span
 
@@ -20,7 +20,7 @@ import pyarrow as pa
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest
-from dsdb.sql.ddl.tables.online.chunks import WorkParts, in_thread, read_rows, read_span, write_singly
+from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, in_thread, read_rows, read_span, write_singly
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.execute.operators import bulk_limits
@@ -35,11 +35,11 @@ from dsdb.storage.keys import Span
 
 LOADED_ROWS_MIN = 2_048
 """Fewer entries are written one by one."""
-PART_BYTES = 8 << 20
+CHUNK_BYTES = 8 << 20
 """Arrow data of the entries that one transaction writes: less than a second of work."""
 
 
-async def load_index(target: Target, index_id: int, binder: StatementBinder, services: Services, parts: WorkParts) -> None:
+async def load_index(target: Target, index_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
     """Write the entries of all rows.  In a block the index is complete then.
 
     Raises UniqueViolationError there, and PortError, DiskFullError.
@@ -50,13 +50,13 @@ async def load_index(target: Target, index_id: int, binder: StatementBinder, ser
         return
     entries = bind_index(index, target, binder)
     try:
-        async with aclosing(_sorted_entries(entries, target, services, parts)) as spans:
+        async with aclosing(_sorted_entries(entries, target, services, runner)) as spans:
             async for ordered in spans:
                 count, size = len(ordered.keys), _size(ordered)
-                pieces = min(count, max(round(size / PART_BYTES), 1))
+                pieces = min(count, max(round(size / CHUNK_BYTES), 1))
                 for at in range(pieces):
                     piece = ordered.part(at * count // pieces, (at + 1) * count // pieces)
-                    await parts.run(partial(_write_span, rows=entries.rows, ordered=piece, services=services, is_block=parts.is_block))
+                    await runner.run(partial(_write_span, rows=entries.rows, ordered=piece, services=services, is_block=runner.is_block))
     except UniqueViolationError as error:
         raise error_of_old_row(error) from error
 
@@ -65,13 +65,13 @@ def _size(ordered: Ordered) -> int:
     return sum(column.nbytes for column in ordered.columns)
 
 
-async def _sorted_entries(entries: IndexEntries, target: Target, services: Services, parts: WorkParts) -> AsyncGenerator[Ordered, None]:
+async def _sorted_entries(entries: IndexEntries, target: Target, services: Services, runner: ChunkRunner) -> AsyncGenerator[Ordered, None]:
     """Yield the entries of all rows in key order, some at a time, after all have been read."""
-    rows, txn, is_online = entries.rows, parts.reader(), not parts.is_block
+    rows, txn, is_online = entries.rows, runner.reader(), not runner.is_block
     gathered, count, size, runs = list[pa.RecordBatch](), 0, 0, None
     sort = partial(in_order, rows, gathered, drops_duplicates=is_online)
     with ExitStack() as files:
-        async with aclosing(_entries_of(entries, read_rows(target.rows, entries.inputs, services, parts))) as batches:
+        async with aclosing(_entries_of(entries, read_rows(target.rows, entries.inputs, services, runner))) as batches:
             async for batch in batches:
                 if count >= bulk_limits.GATHER_ROWS * bulk_limits.ENTRIES_GATHERED or size >= bulk_limits.SPAN_BYTES:
                     runs = runs or files.enter_context(closing(await in_thread(txn, rows, partial(Runs, services.engine.spill_directory))))
@@ -87,7 +87,7 @@ async def _sorted_entries(entries: IndexEntries, target: Target, services: Servi
         if count:
             await in_thread(txn, rows, partial(add_run, runs, await in_thread(txn, rows, sort)))
         gathered.clear()
-        for span in runs.spans(PART_BYTES):
+        for span in runs.spans(CHUNK_BYTES):
             yield await in_thread(txn, rows, partial(of_span, rows, runs, span, drops_duplicates=is_online))
 
 

@@ -37,7 +37,7 @@ def statement_of(execution: Execution) -> JobStatement:
     return JobStatement(text=execution.text, user=session.user, settings=tuple(settings))
 
 
-class WholeChange:
+class StatementJob:
     """Implements `open_transaction.TransactionJob`.  succeeded: returns the job's row for its end; note: counts rows that were read."""
 
     def __init__(self, job: SchemaJob, whole: JobStatement, succeeded: Callable[[], SchemaJob], note: Callable[[int], None]) -> None:
