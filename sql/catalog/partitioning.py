@@ -9,7 +9,7 @@ Invariants:
 - A partition has the visible columns of its parent, by name and type, in any order.
 - The primary index of a partitioned table is that of a hidden row id without a sequence.  Its PRIMARY KEY is an index with `is_key`.
 
-Not here: finding the partition of a row (`dsdb.sql.table.partitions`), and the statements (`dsdb.sql.ddl.schema.partitions`).
+Not here: finding the partition of a row (`dsdb.sql.table.partitions`), and the statements (`dsdb.sql.ddl.tables.partitions`).
 """
 
 import enum

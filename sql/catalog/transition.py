@@ -18,7 +18,7 @@ Invariants:
   one must be published behind a fence.
 - A layout id always means the same columns, also after a change was undone.
 
-Not here: doing the work, and publishing versions (`dsdb.sql.ddl.schema`).
+Not here: doing the work, and publishing versions (`dsdb.sql.ddl.tables.online`).
 """
 
 import enum

@@ -8,7 +8,7 @@ So a partition is read and written like any table, and the usual work of a schem
 Invariants:
 - A partition has a copy of each such part of its parent, except of an index that is not valid.
 
-Not here: the statements that call this, and the columns (`dsdb.sql.ddl.schema.partitions`).
+Not here: the statements that call this, and the columns (`dsdb.sql.ddl.tables.partitions`).
 """
 
 from collections.abc import Mapping

@@ -6,7 +6,7 @@ Invariants:
 - A member that a look-up returns has the present versions of all named types in it, whichever were stored (`Catalog.present_type`).
 - Ids of members come from the same counter as those of tables, so an id alone identifies one.
 
-Not here: what statements do with a kind (`dsdb.sql.ddl.objects`).
+Not here: what statements do with a kind (`dsdb.sql.ddl`).
 """
 
 from collections.abc import Callable
