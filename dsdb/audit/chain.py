@@ -6,7 +6,7 @@
 Invariants:
 - The first line of a file has the last hash of the file before it, so the chain goes on over several files.
 
-The chain does not show that its last lines are missing.  Who must prove that keeps a last hash elsewhere.
+The chain does not show that its last lines are missing.  To prove that, keep the last hash elsewhere.
 """
 
 import hashlib

@@ -48,6 +48,7 @@ from dsdb.sql.errors import (
     DuplicateTableError,
     FeatureNotSupportedError,
     InsufficientPrivilegeError,
+    InvalidFunctionDefinitionError,
     InvalidParameterError,
     InvalidSchemaNameError,
     SqlError,
@@ -55,7 +56,6 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     UndefinedTableError,
 )
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.types.enum_labels import EnumLabels
 

@@ -29,7 +29,8 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import InvalidCatalogNameError, InvalidParameterError, UndefinedTableError
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.ports.cluster import ImportJob
-from dsdb.sql.ports.transactions import LeafStage, Transaction, VersionBatch
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import Transaction, VersionBatch
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA

@@ -28,14 +28,8 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.block_ingest import open_blocks
 from dsdb.sql.execute.writes.ordered_rows import Ordered, values_of
 from dsdb.sql.ports.cluster import ImportJob
-from dsdb.sql.ports.transactions import (
-    AmbiguousCommitError,
-    LeafStage,
-    RangeUnavailableError,
-    SpanScan,
-    Transaction,
-    TransactionRetryError,
-)
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import AmbiguousCommitError, RangeUnavailableError, SpanScan, Transaction, TransactionRetryError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.statements.discard import discard_rows
 from dsdb.sql.table.index_table import index_tables, is_inverted

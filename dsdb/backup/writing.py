@@ -60,7 +60,8 @@ from dsdb.sql.errors import (
 from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.transfer.backups import BackupStatement
 from dsdb.sql.ports.cluster import ImportJob
-from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import rows_of

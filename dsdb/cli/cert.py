@@ -34,7 +34,7 @@ def cert_command() -> None:
 @_days_option(CA_DAYS)
 def create_ca(ca_dir: Path, days: int) -> None:
     """Make the cluster's authority.  Keep its directory off the nodes: ca.key lets anyone pose as any node or user."""
-    with _Sentences():
+    with _FailureToExit():
         authority = Authority.create(ca_dir, Validity(days))
         _say(ca_dir / "ca.crt", authority.end)
         click.echo(f"{ca_dir / 'ca.key'} signs for the cluster: keep it secret, and off the nodes")
@@ -48,7 +48,7 @@ def create_ca(ca_dir: Path, days: int) -> None:
 @_overwrite_option
 def create_node(hosts: tuple[str, ...], certs_dir: Path, ca_dir: Path, days: int, overwrite: bool) -> None:
     """Make a node's certificate, for every name and address by which nodes and clients reach it."""
-    with _Sentences():
+    with _FailureToExit():
         end = Authority.open(ca_dir).create_node(certs_dir, list(hosts), Validity(days), overwrite=overwrite)
         _say(certs_dir / "node.crt", end)
 
@@ -61,7 +61,7 @@ def create_node(hosts: tuple[str, ...], certs_dir: Path, ca_dir: Path, days: int
 @_overwrite_option
 def create_client(user: str, certs_dir: Path, ca_dir: Path, days: int, overwrite: bool) -> None:
     """Make the certificate that identifies a user."""
-    with _Sentences():
+    with _FailureToExit():
         end = Authority.open(ca_dir).create_client(certs_dir, user, Validity(days), overwrite=overwrite)
         _say(certs_dir / f"client.{user}.crt", end)
 
@@ -70,7 +70,7 @@ def create_client(user: str, certs_dir: Path, ca_dir: Path, days: int, overwrite
 @_certs_option
 def list_certificates(certs_dir: Path) -> None:
     """List the certificates in a directory, with their owners, hosts and last days."""
-    with _Sentences():
+    with _FailureToExit():
         paths = sorted(certs_dir.glob("*.crt"))
         if not paths:
             raise CertificateError(f"there are no certificates in {certs_dir}")
@@ -89,7 +89,7 @@ def _say(path: Path, end: datetime.datetime) -> None:
     click.echo(f"{path} is valid until {end:%Y-%m-%d}")
 
 
-class _Sentences:
+class _FailureToExit:
     """Turns a failure of the command into a message and exit code 1."""
 
     def __enter__(self) -> None:

@@ -1,11 +1,11 @@
-"""`dsdb debug zip FILE`: collects what somebody needs to look into a problem of a cluster.
+"""`dsdb debug zip FILE`: collects a cluster's system tables, settings and logs for diagnosis.
 
     versions.txt, settings.csv, system/*.csv       from any node of the URL
     logs/*                                         of the store directories that --store names, with all their processes
 
 Invariants:
 - Without --with-data the file has no statements, parameters, keys or other values of rows.
-- What cannot be read is named in errors.txt, and the rest is collected.
+- errors.txt names the parts that cannot be read; the others are still collected.
 """
 
 import csv

@@ -18,7 +18,7 @@ import click
 
 from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.key_options import rotate_key
-from dsdb.cli.operator_session import Asking, format_option, print_rows, url_options
+from dsdb.cli.operator_session import OperatorSession, format_option, print_rows, url_options
 from dsdb.cli.upgrade_check import upgrade_check
 from dsdb.cli.url_options import url_argument
 
@@ -55,7 +55,7 @@ def list_nodes(output_format: str, url: str) -> None:
     """List the nodes with their addresses, states, replicas and leases."""
     from dsdb.errors import Error
 
-    with Asking(url) as asking:
+    with OperatorSession(url) as asking:
         nodes = asking.records("SELECT * FROM system.nodes ORDER BY node_id")
         print_rows(list(_COLUMNS.values()), [[node.get(name) for name in _COLUMNS] for node in nodes], output_format)
         members = [node for node in nodes if node.get("state") != "decommissioned"]
@@ -107,7 +107,7 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
 @url_options
 def drain(node_id: int, no_wait: bool, url: str) -> None:
     """Let others lead what a node leads, and let it take no new sessions, until `recommission`."""
-    with Asking(url) as asking:
+    with OperatorSession(url) as asking:
         asking.rows(f"ALTER NODE {node_id} SET STATE draining")
         asking.go_on = (
             f"Node {node_id} goes on giving its leases away. To wait again: dsdb node drain {node_id}; "
@@ -133,7 +133,7 @@ def drain(node_id: int, no_wait: bool, url: str) -> None:
 @url_options
 def decommission(node_id: int, no_wait: bool, url: str) -> None:
     """Move all replicas of a node to others, for good."""
-    with Asking(url) as asking:
+    with OperatorSession(url) as asking:
         rows = asking.rows("SELECT state FROM system.nodes WHERE node_id = ?", (node_id,))
         if rows != [("decommissioned",)]:
             asking.rows(f"ALTER NODE {node_id} SET STATE decommissioning")
@@ -160,7 +160,7 @@ def decommission(node_id: int, no_wait: bool, url: str) -> None:
 @url_options
 def recommission(node_id: int, url: str) -> None:
     """Let a drained or decommissioned node serve again; replicas and leases come to it by and by."""
-    with Asking(url) as asking:
+    with OperatorSession(url) as asking:
         asking.rows(f"ALTER NODE {node_id} SET STATE active")
         asking.go_on = f"Node {node_id} is to be active: that is kept."
 
@@ -173,14 +173,14 @@ def recommission(node_id: int, url: str) -> None:
         click.echo(f"node {node_id} is active{'' if is_live else ', but does not answer: start it, or decommission it'}")
 
 
-def _figure(asking: Asking, node_id: int, column: str, state: str) -> int:
+def _figure(asking: OperatorSession, node_id: int, column: str, state: str) -> int:
     (row,) = asking.rows(f"SELECT state, {column} FROM system.nodes WHERE node_id = ?", (node_id,))
     _check_state(node_id, row[0], (state,))
     # NULL means that the cluster does not know now, so go on waiting.
     return 1 if row[0] is None or row[1] is None else int(row[1])
 
 
-def _job(asking: Asking, node_id: int) -> str:
+def _job(asking: OperatorSession, node_id: int) -> str:
     """Describe the cluster's work to empty a node, and what holds it up; empty if the cluster does not answer now."""
     from dsdb.errors import Error
 

@@ -2,7 +2,7 @@
 
 import click
 
-from dsdb.cli.operator_session import EXIT_REFUSED, Asking, format_option, print_rows, print_table, url_options
+from dsdb.cli.operator_session import EXIT_REFUSED, OperatorSession, format_option, print_rows, print_table, url_options
 
 EVENTS_SHOWN = 20
 MOVES_PER_RANGE_MAX = 6
@@ -22,7 +22,7 @@ def list_ranges(table: str | None, output_format: str, url: str) -> None:
     """List all ranges, or those of TABLE, with their leaseholders and replicas."""
     if table is not None and "://" in table:
         url, table = table, None  # as other commands take it
-    with Asking(url) as asking:
+    with OperatorSession(url) as asking:
         columns = "range_id, database_name, table_name, start_key, end_key, leaseholder, replicas"
         where = "" if table is None else " WHERE range_id IN (" + _ids_of(asking, table) + ")"
         rows = asking.rows(f"SELECT {columns} FROM system.ranges{where} ORDER BY range_id")
@@ -34,7 +34,7 @@ def list_ranges(table: str | None, output_format: str, url: str) -> None:
 @url_options
 def show_range(range_id: int, url: str) -> None:
     """Show one range, its move under way, and its last moves with their reasons."""
-    with Asking(url) as asking:
+    with OperatorSession(url) as asking:
         rows = asking.rows("SELECT * FROM system.ranges WHERE range_id = ?", (range_id,))
         if not rows:
             click.echo(f"dsdb: there is no range {range_id}: dsdb range ls lists them.", err=True)
@@ -58,7 +58,7 @@ def scatter(what: str, url: str) -> None:
     statement = f"ALTER RANGE {what} SCATTER" if what.isdecimal() else f"ALTER TABLE {_quoted(what)} SCATTER"
     name = f"range {what}" if what.isdecimal() else f"the ranges of {what}"
     verb = "is" if what.isdecimal() else "are"
-    with Asking(url) as asking:
+    with OperatorSession(url) as asking:
         asking.go_on = "What was begun is finished by the cluster; nothing more is moved. The same command goes on."
         ids = what if what.isdecimal() else _ids_of(asking, what)
         moved, reason = 0, ""
@@ -78,11 +78,11 @@ def scatter(what: str, url: str) -> None:
             click.echo(f"{moves}, and ranges come back: what the whole cluster needs goes before an even spread of {what}")
 
 
-def _ids_of(asking: Asking, table: str) -> str:
+def _ids_of(asking: OperatorSession, table: str) -> str:
     return ", ".join(str(row[0]) for row in asking.rows(f"SHOW RANGES FROM TABLE {_quoted(table)}"))
 
 
-def _columns(asking: Asking, table: str) -> list[str]:
+def _columns(asking: OperatorSession, table: str) -> list[str]:
     return [row[0] for row in asking.rows(f"SHOW COLUMNS FROM system.{table}")]
 
 

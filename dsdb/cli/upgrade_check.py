@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from dsdb.cli.certs_option import certs_dir_option
-from dsdb.cli.operator_session import EXIT_REFUSED, Asking, print_table
+from dsdb.cli.operator_session import EXIT_REFUSED, OperatorSession, print_table
 from dsdb.cli.url_options import url_argument
 from dsdb.sql.text.plurals import counted
 
@@ -31,7 +31,7 @@ def upgrade_check(url: str) -> None:
 
     The exit code is 0 if so, 1 if not, with the reasons, and 2 if the cluster does not answer.
     """
-    with Asking(url) as asking:
+    with OperatorSession(url) as asking:
         nodes = asking.records("SELECT * FROM system.nodes ORDER BY node_id")
         columns = ("node_id", "address", "is_live", "state", "behind", "version")
         print_table(("node", "address", "live", "state", "behind", "version"), [[node.get(name) for name in columns] for node in nodes])

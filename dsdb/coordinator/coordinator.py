@@ -10,7 +10,7 @@ Invariants:
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import assert_never
 
 import msgspec
@@ -19,7 +19,6 @@ import trio
 from dsdb.coordinator.decommission import Decommissions
 from dsdb.coordinator.desired_state import read_node_states, read_range_settings, write_node_state
 from dsdb.coordinator.events import EventSink
-from dsdb.coordinator.health_events import HealthEvents
 from dsdb.coordinator.load.balancer import LoadBalancer
 from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of
 from dsdb.coordinator.placement import Placements
@@ -28,12 +27,12 @@ from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.scatter import scatter
 from dsdb.coordinator.status import MoveStatuses, NodeStatus, node_statuses, refusal_of, too_few_machines, why_scatter_waits
 from dsdb.coordinator.store_reports import AskForReport, Member, ReportCollector
-from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState
+from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import ReplicaDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, Unavailable
-from dsdb.kv.ids import NodeId, RangeId
+from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, TransferLeaseRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
@@ -70,6 +69,9 @@ _STATE_TEXTS = {
     NodeState.DECOMMISSIONING: "being decommissioned",
     NodeState.DECOMMISSIONED: "decommissioned",
 }
+
+SILENT_S = 5.0
+"""A node that does not answer for a shorter time is only busy."""
 
 
 class Coordinator:
@@ -417,3 +419,54 @@ class Coordinator:
         if not self._has_warned and (warning := too_few_machines(view)) is not None:
             self._has_warned = True
             log.warning("%s", warning)
+
+
+class HealthEvents:
+    """Compares the health of all stores with that of the round before.  One for each time in which this node coordinates.
+
+    Invariants:
+    - A new coordinator records again which nodes are silent.  A return is missing if no coordinator saw the silence.
+    - The health of a decommissioned node is not recorded: it holds no replica, and is meant to stop.
+    """
+
+    def __init__(self, events: EventSink) -> None:
+        self._events = events
+        self._silent_s: dict[NodeId, float] = {}
+        """Silent nodes, and how long they had been so in the last round."""
+        self._dead: set[NodeId] = set()
+        self._full: set[NodeId] = set()
+        self._known: set[NodeId] = set()
+
+    def note(self, stores: Iterable[StoreView], silence_s: Callable[[StoreId], float]) -> None:
+        """Record what has changed since the last round.  silence_s: how long a store has not answered, 0 if it does."""
+        is_first = not self._known
+        for store in stores:
+            node_id, quiet_s = store.node_id, silence_s(store.store_id)
+            if node_id not in self._known:
+                self._known.add(node_id)
+                if not is_first:
+                    self._record(node_id, "has joined")
+            if store.node_state is NodeState.DECOMMISSIONED:
+                continue
+            if quiet_s >= SILENT_S:
+                if node_id not in self._silent_s:
+                    self._record(node_id, "does not answer")
+                self._silent_s[node_id] = quiet_s
+            elif not quiet_s and node_id in self._silent_s:
+                self._record(node_id, f"answers again, after {self._silent_s.pop(node_id):.0f} s")
+            self._note_one(self._dead, store, store.state is StoreState.DEAD, "is taken for lost: its replicas are replaced", None)
+            why = "it is overloaded, or its disk is slow" if store.is_slow else "its disk is full"
+            self._note_one(self._full, store, store.is_full, f"takes no writes: {why}", "takes writes again")
+
+    def _note_one(self, before: set[NodeId], store: StoreView, is_so: bool, begins: str, ends: str | None) -> None:
+        node_id = store.node_id
+        if is_so and node_id not in before:
+            before.add(node_id)
+            self._record(node_id, begins)
+        elif not is_so and node_id in before:
+            before.discard(node_id)
+            if ends is not None:
+                self._record(node_id, ends)
+
+    def _record(self, node_id: NodeId, what: str) -> None:
+        self._events.record("node", RangeId(0), f"node {node_id} {what}")

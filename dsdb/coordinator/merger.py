@@ -20,7 +20,7 @@ import trio
 
 from dsdb.coordinator.desired_state import read_range_settings
 from dsdb.coordinator.events import EventSink
-from dsdb.coordinator.merging import RangeMerges
+from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.coordinator.placement import Placements
 from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.descriptor import RangeDescriptor

@@ -39,7 +39,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """Bytes count only from this mean size of a store on."""
 
 
-class Facts(msgspec.Struct, frozen=True):
+class PlacementFacts(msgspec.Struct, frozen=True):
     """What a placement means for the current stores.
 
     factor: the number of voters that a range gets; hosts: how many hosts the placement allows;
@@ -81,8 +81,8 @@ class PlanContext:
         """Changes of replicas, planned and under way; likewise `transfers` of leases, and `splits`."""
         self.transfers = 0
         self.splits = 0
-        self._facts: dict[int, Facts] = {}
-        """Facts by the id() of a placement, which the view keeps alive as long as the plan lasts."""
+        self._facts: dict[int, PlacementFacts] = {}
+        """PlacementFacts by the id() of a placement, which the view keeps alive as long as the plan lasts."""
         for store_id in view.stores:
             totals = view.totals[store_id]
             self.replicas[store_id] = totals.replicas
@@ -202,9 +202,9 @@ class PlanContext:
         """Whether another change of replicas may begin."""
         return self.changes < self.settings.moves_max
 
-    # ---- Facts ----
+    # ---- PlacementFacts ----
 
-    def facts(self, placement: Placement) -> Facts:
+    def facts(self, placement: Placement) -> PlacementFacts:
         """Return what a placement means for the current stores."""
         found = self._facts.get(id(placement))
         if found is None:
@@ -212,7 +212,7 @@ class PlanContext:
             stores = [store for store in keepers if placement.allows(store.locality)]
             hosts = len({store.host for store in stores})
             factor = replication_factor(placement, hosts)
-            found = self._facts[id(placement)] = Facts(
+            found = self._facts[id(placement)] = PlacementFacts(
                 factor=factor,
                 hosts=hosts,
                 factor_anywhere=replication_factor(placement, len({store.host for store in keepers})),

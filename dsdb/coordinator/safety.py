@@ -1,7 +1,7 @@
 """The check that every planned change of replicas must pass, whether it comes from repair, balance, scattering or decommissioning.
 
 A range tolerates as many failures as it has live voters beyond a quorum.  Stores stop without notice.  The most likely to stop is one that
-has just joined, because somebody may only be trying something.
+has just joined, because it may only be an operator's experiment.
 
 Invariants:
 - No planned change lowers the number of failures that a range tolerates, unless its placement asks for fewer replicas.

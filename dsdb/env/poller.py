@@ -6,7 +6,7 @@
 
 In trio, a received message costs a task switch and a system call that registers the socket again.  Together they cost more than handling
 a small message.  The poller registers a socket once, edge-triggered, and calls its reader directly (docs/decisions/cluster.md).  It
-also continues the sessions that bytes or replies have woken (`direct_runs`).
+also continues the sessions that bytes or replies have woken (`DirectRuns`).
 
 Trio has no public hook for this, so `install_poller` replaces trio's private epoll object, and reads its run queue and its deadlines.
 Where these do not exist, and in simulations, there is no poller, and tasks do the same work.
@@ -25,13 +25,13 @@ import socket
 import sys
 import types
 from collections import deque
-from collections.abc import Awaitable, Callable, Generator, Sized
+from collections.abc import Awaitable, Callable, Generator, Iterator, Sized
+from contextlib import contextmanager
 from typing import Any
 
 import outcome
 import trio
 
-from dsdb.env.direct_runs import DirectRuns
 from dsdb.env.pending import Pending
 
 # The flags of epoll, which `select` has on Linux only.
@@ -45,6 +45,9 @@ WRITES_TURN_S = 0.003
 """… or after this one while a soon call is pending, so that writes still share a turn of the Raft loop."""
 
 _POLLER: "trio.lowlevel.RunVar[Poller | None]" = trio.lowlevel.RunVar("dsdb poller", None)
+
+_OF_TASK = ("_abort_func", "_attempt_delivery_of_any_pending_cancel", "_next_send", "_next_send_fn")
+"""The private attributes of a task that a step needs."""
 
 
 def install_poller() -> "Poller | None":
@@ -67,6 +70,78 @@ def running_directly() -> contextlib.AbstractContextManager[None]:
     """Let the poller, if there is one, continue the current task without a turn of trio's scheduler."""
     poller = _POLLER.get()
     return contextlib.nullcontext() if poller is None else poller.direct.allowed()
+
+
+class DirectRuns:
+    """Makes steps of the tasks that allow it.
+
+        through trio   bytes or a reply ─▶ poller ─▶ trio's turn: I/O, deadlines, run queue ─▶ step ─▶ trio's next timeout ─▶ poller
+        directly       bytes or a reply ─▶ poller ─▶ step
+
+    A step is the same in both: it runs the coroutine up to its next wait, as the current task.  So any statement can run directly, and may
+    use all of trio.  Trio takes over at a checkpoint, or when something else than the poller ends a wait.
+
+    Invariants:
+    - After a step the task is in the state in which trio's own loop would have left it.
+    """
+
+    def __init__(self, runner: Any) -> None:
+        """runner: trio's private state of this event loop."""
+        self.tasks: set[trio.lowlevel.Task] = set()
+        """The tasks that may run directly."""
+        self.has_paused = False
+        """A step has ended at a checkpoint, so trio must have a turn.  The poller resets it."""
+        self._runner = runner
+        internals = getattr(getattr(trio, "_core", None), "_run", None)
+        self._current: Any = getattr(internals, "GLOBAL_RUN_CONTEXT", None)
+        self._wait: Any = getattr(internals, "WaitTaskRescheduled", None)
+        has_task = all(hasattr(trio.lowlevel.current_task(), name) for name in _OF_TASK)
+        self.is_possible = has_task and hasattr(self._current, "task") and self._wait is not None and hasattr(runner, "task_exited")
+        """Whether this version of trio has all that a step needs."""
+
+    @contextmanager
+    def allowed(self) -> Iterator[None]:
+        """Let the current task run directly."""
+        task = trio.lowlevel.current_task()
+        if self.is_possible:
+            self.tasks.add(task)
+        try:
+            yield
+        finally:
+            self.tasks.discard(task)
+
+    def wait_message(self, abort: Callable[[object], trio.lowlevel.Abort]) -> object:
+        """Return what `trio.lowlevel.wait_task_rescheduled` yields.  A task can yield it any number of times."""
+        return self._wait(abort)
+
+    def run_woken(self) -> None:
+        """Make a step of each task at the head of trio's run queue that may run directly."""
+        queue = self._runner.runq
+        for _ in range(len(queue)):
+            if self.has_paused or queue[0] not in self.tasks:
+                return
+            task = queue.popleft()
+            woken_by, task._next_send_fn, task._next_send = task._next_send, None, None
+            self.step(task, woken_by)
+
+    def step(self, task: Any, woken_by: "outcome.Outcome[object] | None") -> None:
+        """Continue a waiting task, which is not in the run queue, until it waits again.  Call it only outside tasks."""
+        task._abort_func = None
+        self._current.task = task
+        try:
+            message = task.context.run(task.coro.send, woken_by)
+        except StopIteration as end:
+            self._runner.task_exited(task, outcome.Value(end.value))
+        except BaseException as error:  # the root of a task: its nursery gets the error
+            self._runner.task_exited(task, outcome.Error(error))
+        else:
+            if type(message) is self._wait:
+                task._abort_func = message.abort_func
+                task._attempt_delivery_of_any_pending_cancel()
+            else:
+                self.has_paused = True
+                trio.lowlevel.reschedule(task)
+        del self._current.task
 
 
 class Poller:

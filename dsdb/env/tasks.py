@@ -68,7 +68,7 @@ class _Task:
         self.is_vital = False
 
 
-class _Rest:
+class _Backoff:
     """The back-off of a failed item: its end by the clock, and its length."""
 
     __slots__ = ("pause_s", "until")
@@ -98,7 +98,7 @@ class BackgroundTasks:
         self.pacer = Pacer(self._clock)
         """Long work rests there between its steps."""
         self._tasks: dict[str, _Task] = {}
-        self._resting: OrderedDict[tuple[str, Hashable], _Rest] = OrderedDict()
+        self._resting: OrderedDict[tuple[str, Hashable], _Backoff] = OrderedDict()
         """By task name and item."""
 
     # ---- Starting ----
@@ -137,7 +137,7 @@ class BackgroundTasks:
             self._resting.pop((name, item), None)
             return True
         pause_s = REST_MIN_S if rest is None else min(2 * rest.pause_s, REST_MAX_S)
-        self._resting[name, item] = _Rest(self._clock.now() + pause_s, pause_s)
+        self._resting[name, item] = _Backoff(self._clock.now() + pause_s, pause_s)
         if len(self._resting) > RESTING_MAX:
             self._resting.popitem(last=False)
         return False

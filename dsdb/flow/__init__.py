@@ -4,7 +4,6 @@ gather.py      splits a leaf stage by the nodes that lead its ranges, and merges
 fragment.py    one node's part of a stage
 scanning.py    reads ranges of this node as Arrow
 local_scan.py  reads all rows of a query at the gateway, from its own replicas
-older_nodes.py reads rows from nodes of older versions, whose engines lack functions of a query
 exchange.py    repartitions rows between nodes, for joins, groups, windows and sorts of large tables
 leaders.py     finds the leaders of very many ranges with few messages
 survey.py      samples tables for their statistics

@@ -38,8 +38,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.stage_reports import FragmentCounts
-from dsdb.sql.ports.transactions import PartitionOrder, SideTable
+from dsdb.sql.ports.stages import FragmentCounts, PartitionOrder, SideTable
 from dsdb.sql.python.vector_functions import VectorFunction
 
 BUFFERED_S = 60.0

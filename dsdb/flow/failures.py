@@ -3,8 +3,7 @@
 import msgspec
 
 from dsdb.kv.errors import KvError, KvErrorDetail
-from dsdb.sql.errors import InternalError, SqlError
-from dsdb.sql.errors.routines import ExternalRoutineError
+from dsdb.sql.errors import ExternalRoutineError, InternalError, SqlError
 
 
 class SqlFailure(msgspec.Struct, frozen=True, array_like=True, tag=True):

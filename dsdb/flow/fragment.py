@@ -26,8 +26,7 @@ from dsdb.rpc import Method, MethodKind
 from dsdb.sql.duckdb.engine.column_calls import with_calls
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.stage_reports import FragmentCounts
-from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.ports.stages import FragmentCounts, LeafStage
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
 

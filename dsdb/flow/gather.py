@@ -27,8 +27,7 @@ from dsdb.flow.exchange import JOIN_PARTS, Cut, JoinedHeader, JoinInput, PartJoi
 from dsdb.flow.fragment import FRAGMENT, FragmentOutput, FragmentRequest, FragmentRunner, decode_chunk
 from dsdb.flow.leaders import ANSWER_S, LeaderLookup
 from dsdb.flow.local_scan import LocalReader
-from dsdb.flow.older_nodes import RemoteScanner
-from dsdb.flow.scanning import Piece
+from dsdb.flow.scanning import Chunk, Piece, Scanner, ScanSource
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Unavailable
 from dsdb.kv.ids import NodeId, StoreId
@@ -37,9 +36,8 @@ from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost, RpcError
 from dsdb.sql.duckdb.engine.python_functions import calls_functions
 from dsdb.sql.errors import InternalError
-from dsdb.sql.ports.stage_reports import NO_REPORTS, FragmentCounts, StageReport
-from dsdb.sql.ports.table_scan import TableScan
-from dsdb.sql.ports.transactions import ExchangeBrokenError, ExchangeStage, LeafStage, PartitionedLeaf, RangeUnavailableError, Transaction
+from dsdb.sql.ports.stages import NO_REPORTS, ExchangeStage, FragmentCounts, LeafStage, PartitionedLeaf, StageReport, TableScan
+from dsdb.sql.ports.transactions import ExchangeBrokenError, RangeUnavailableError, Transaction
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
@@ -527,3 +525,30 @@ async def _run_all(tasks: Sequence[Callable[[], Awaitable[None]]]) -> None:
 async def _close(steps: AsyncIterator[FragmentOutput]) -> None:
     with trio.CancelScope(shield=True):
         await steps.aclose()  # type: ignore[attr-defined]  # an async generator, always
+
+
+class RemoteScanner(Scanner):
+    """Reads the pieces of a fragment from the node that serves them.
+
+        node of an older version ── FRAGMENT without a query ─▶ rows ─▶ the stage's query, at the gateway
+
+    A query may call functions that dsdb defines in its engine.  Later versions define more of them.
+    """
+
+    def __init__(
+        self, source: ScanSource, request: FragmentRequest, download: Callable[[FragmentRequest], AsyncGenerator[FragmentOutput, None]]
+    ) -> None:
+        """download: runs a fragment on the other node."""
+        super().__init__(source, request.stage.scan, request.ts, request.attempt, request.overlay)
+        stage = msgspec.structs.replace(request.stage, scan=msgspec.structs.replace(request.stage.scan, limit=None), sql=None, beside=())
+        self._request = msgspec.structs.replace(request, stage=stage, cut=None)
+        self._download = download
+
+    async def read(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[int, Chunk], None]:
+        """Return the rows of pieces as `Scanner.read` does."""
+        async with aclosing(self._download(msgspec.structs.replace(self._request, pieces=tuple(pieces)))) as steps:
+            async for batch, number, resume, counts in steps:
+                if counts is not None:
+                    self.rows_read = counts.rows_read
+                elif batch is not None:
+                    yield number, Chunk(batch, batch.nbytes, pieces[number].span.end if resume is None else resume)

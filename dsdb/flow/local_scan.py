@@ -26,8 +26,7 @@ from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError, NotLeaseholder,
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.requests import Reply, VouchReply, VouchRequest
 from dsdb.ranges import CachedRange, Router
-from dsdb.sql.ports.stage_reports import FragmentCounts, StageReport
-from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.stages import FragmentCounts, StageReport, TableScan
 from dsdb.sql.resources.memory_budget import Holding, tied
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent

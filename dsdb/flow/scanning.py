@@ -22,13 +22,13 @@ import pyarrow as pa
 import trio
 
 from dsdb.kv.ids import AttemptId, RangeId
-from dsdb.sql.ports.table_scan import ColumnBound, TableScan
+from dsdb.sql.ports.stages import ColumnBound, TableScan
 from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.nearest.search import Search
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns, Step
 from dsdb.storage.columnar.scans.overlay import Layer
-from dsdb.storage.columnar.scans.regions import Tally
+from dsdb.storage.columnar.scans.regions import ScanCounts
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches, decode_datum
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
@@ -80,16 +80,16 @@ class PieceSnapshot(Protocol):
     def chunks(self, *, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[tuple[list[bytes], list[bytes]]]:
         """Return keys and values in key order.  Raises IntentsFoundError in place of a chunk; earlier chunks remain valid."""
 
-    def batches(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: Tally) -> Iterator[Step]:
+    def batches(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts) -> Iterator[Step]:
         """Return the rows with `writes` applied, as record batches in key order.  Raises IntentsFoundError as `chunks` does.
 
         bounds: rows outside them may be missing.
         """
 
-    def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: Tally) -> Iterator[Step]:
+    def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts) -> Iterator[Step]:
         """Like `batches`, but return tables in any order.  A last column may mark the rows that count (`engine_scan`)."""
 
-    def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: Tally) -> Iterator[Step]:
+    def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts) -> Iterator[Step]:
         """Like `batches`, but in any order, and only the rows that a search keeps.  Also for a snapshot without blocks."""
 
 
@@ -140,7 +140,7 @@ class Scanner:
         self._for_engine = for_engine
         self._in_order = in_order
         self._search = None if scan.nearest is None else Search(scan.nearest)
-        self.tally = Tally()
+        self.tally = ScanCounts()
         """Counts of blocks read and skipped."""
         self.rows_read = 0
 

@@ -31,7 +31,7 @@ from dsdb.kv.errors import KvError, KvErrorDetail, sentence
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.stages import TableScan
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statistics.gathering import Effort, Gathering, TablePart
 from dsdb.sql.table.table_rows import rows_of

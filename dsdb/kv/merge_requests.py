@@ -13,7 +13,7 @@ Invariants:
 - The left range remembers an attempt from before the freeze until all its replicas have merged, or until the right range can no longer be
   frozen by it.  So a left range that does not know the attempt of a frozen range has merged it, and never gives it up.
 - BEGIN, FREEZE and UNFREEZE raise a generation that the attempt names.  So a late copy of a request has no effect.
-- Whoever finds an attempt that nobody pursues gives it up.  Each step may be repeated, by several nodes at a time.
+- Any node that finds an abandoned attempt gives it up.  Each step may be repeated, by several nodes at a time.
 """
 
 import enum

@@ -37,7 +37,7 @@ AWAITED_MAX = 64
 """Attempts that a report names.  Above that it names ANY_HOLDER."""
 
 
-class UsualLatency:
+class BaselineLatency:
     """Learns the latency above which a statement is slow."""
 
     def __init__(self) -> None:
@@ -67,7 +67,7 @@ class Foreground:
         self._leases = parts.leases
         self._directory = parts.directory
         self._peers = parts.peers
-        self._usual = UsualLatency()
+        self._usual = BaselineLatency()
         self._statements = 0
         """Statements up to the last beat."""
         self._had_traffic = False

@@ -67,7 +67,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     cache_bytes: int = CACHE_BYTES
     """Size of the cache of decoded columns."""
     rows_cache_bytes: int = ROWS_CACHE_BYTES
-    """What that cache gets in addition, for reads of single rows."""
+    """Extra memory of that cache, for point reads."""
     query_bytes: int = QUERY_BYTES
     """Memory of the query engine, and of the rows that one query collects."""
     transactions: TxnLimits = TxnLimits()

@@ -45,12 +45,12 @@ from dsdb.node.cluster.catalog_lease import keep_catalog_lease
 from dsdb.node.cluster.cluster_view import NodeClusterView
 from dsdb.node.cluster.joining import Membership, absent_nodes, ask_to_renew, outdated_nodes
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
-from dsdb.node.cluster.range_bounds import RangeBounds
 from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.node.cluster.range_descriptions import RangeDescriptions
 from dsdb.node.cluster.read_settings import ClusterSettings
 from dsdb.node.cluster.recovery import Recovery
 from dsdb.node.cluster.reporting import Reporting
+from dsdb.node.cluster.splitting import RangeBounds
 from dsdb.node.cluster.steering import Steering
 from dsdb.node.connections import ConnectionDispatcher
 from dsdb.node.cut_off import CutOffWatch
@@ -59,19 +59,15 @@ from dsdb.node.full_disks import describe_full_disks
 from dsdb.node.http.history import LoadHistory, read_node
 from dsdb.node.http.loop_lag import LoopLag
 from dsdb.node.http.readiness import Readiness
-from dsdb.node.layouts import CatalogLayouts
+from dsdb.node.log_in_checks import NodeRoles, QuorumCheck
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.node_locks import NodeLocks
 from dsdb.node.opening import OpenStore, new_spill_directory
-from dsdb.node.python_workers import python_workers
-from dsdb.node.quorum_check import QuorumCheck
-from dsdb.node.roles import NodeRoles
+from dsdb.node.python_workers import python_workers, trusted_code
 from dsdb.node.sequences import NodeSequences
 from dsdb.node.statistics_service import NodeStatistics
 from dsdb.node.store_directory import measure_disk
-from dsdb.node.timestamps import DeferredTimestamps, SystemRange
-from dsdb.node.transport import RpcTransport
-from dsdb.node.trusted_code import trusted_code
+from dsdb.node.store_ports import CatalogLayouts, DeferredTimestamps, RpcTransport, SystemRange
 from dsdb.oracle import Issuer, OracleClient
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.ranges import Router

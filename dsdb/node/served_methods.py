@@ -30,7 +30,7 @@ from dsdb.node.foreground import FOREGROUND
 from dsdb.node.node_locks import LOCKS_GRANTED, SESSION_LOCKS, serve_session_locks
 from dsdb.node.parts import NodeParts
 from dsdb.node.sequences import SEQUENCE
-from dsdb.node.transport import FRAME, SNAPSHOT, SnapshotInstalled
+from dsdb.node.store_ports import FRAME, SNAPSHOT, SnapshotInstalled
 from dsdb.oracle.server import serve_timestamps
 from dsdb.ranges import CHANGES_CALL, KV_CALL
 from dsdb.rpc import Declined

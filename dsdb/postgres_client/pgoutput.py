@@ -1,6 +1,6 @@
 """Decodes the stream of logical replication, version 1 of `pgoutput` with values as text, and encodes the subscriber's answer.
 
-    Keepalive*  Begin  [FromElsewhere]  ( [Relation] Change | Truncate )*  Commit  Keepalive*  Begin …
+    Keepalive*  Begin  [OriginMessage]  ( [Relation] Change | Truncate )*  Commit  Keepalive*  Begin …
 
 The formats are those of "Streaming Replication Protocol" and "Logical Replication Message Formats" in PostgreSQL's manual.
 Times are microseconds since 1970 here, and since 2000 on the wire.
@@ -40,7 +40,7 @@ class Begin(msgspec.Struct, frozen=True):
     lsn: int
 
 
-class FromElsewhere(msgspec.Struct, frozen=True):
+class OriginMessage(msgspec.Struct, frozen=True):
     """The source has itself received this transaction by replication."""
 
 
@@ -76,7 +76,7 @@ class Commit(msgspec.Struct, frozen=True):
     committed_us: int
 
 
-Message: TypeAlias = Keepalive | Begin | FromElsewhere | Relation | Change | Truncate | Commit
+Message: TypeAlias = Keepalive | Begin | OriginMessage | Relation | Change | Truncate | Commit
 
 
 def status_update(received_lsn: int, applied_lsn: int, now_us: int, *, wants_reply: bool) -> bytes:
@@ -146,7 +146,7 @@ def _other(data: bytes, kind: str, at: int) -> Message | None:
             count, options = struct.unpack_from(">IB", data, at)
             return Truncate(struct.unpack_from(f">{count}I", data, at + 5), bool(options & _RESTART_IDENTITY))
         case "O":
-            return FromElsewhere()
+            return OriginMessage()
         case "Y" | "M":
             # The name of a type, and a message of an application.
             return None

@@ -1,7 +1,7 @@
 """The stream of a replication slot: the committed transactions of some publications, in order, as messages of pgoutput.
 
 Start with `commit_stream`.  It reads the tables that `sources` selects into `sorted_changes`, and `transactions` encodes them, through
-`relations`, in an order that `update_order` refines.  `rewrites` finds the changes of a table that was written anew.
+`relations`.
 
 Not here: slots (`dsdb.sql.replication.slots`), and the connection (`dsdb.session.postgres.replication`).
 """

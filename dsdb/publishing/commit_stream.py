@@ -16,7 +16,7 @@ Invariants:
 
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
 from copy import copy
 from functools import partial
@@ -26,7 +26,6 @@ import trio
 
 from dsdb.protocol.postgres.replication_commands import StartReplication
 from dsdb.publishing.relations import Relation, ValueForms
-from dsdb.publishing.rewrites import differences, index_rows, is_filled
 from dsdb.publishing.sorted_changes import Kind, SortedChanges, change_of, row_change
 from dsdb.publishing.sources import Source, sources_of
 from dsdb.publishing.transactions import Messages, Tables, TransactionEncoder
@@ -44,10 +43,11 @@ from dsdb.sql.errors import (
     ObjectNotInStateError,
     UndefinedObjectError,
 )
-from dsdb.sql.history.table_changes import stored_changes
-from dsdb.sql.ports.transactions import PortError, VersionBatch
+from dsdb.sql.history.table_changes import stored_changes, stored_pages
+from dsdb.sql.ports.transactions import PortError, Transaction, VersionBatch
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.settings.values import Settings
+from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 from dsdb.storage.keys import Span, decode_index_prefix, index_prefix, point_span, prefix_span
 from dsdb.storage.timestamp import Timestamp, after, before, from_milliseconds
@@ -65,6 +65,8 @@ RETRY_S, PATIENCE_S = 0.2, 60.0
 """Pause after a failed read, and the time after which the consumer gets the error."""
 WINDOW_MIN_MS, WINDOW_FIRST_MS, WINDOW_MAX_MS = 1_000, 10_000, 3_600_000
 """The time that one step of a backlog covers.  It grows until the changes no longer fit into memory."""
+
+Reader: TypeAlias = Callable[[], Transaction]
 
 
 class VersionsGoneError(ObjectNotInStateError):
@@ -333,3 +335,39 @@ def _has_restarted(table_id: int, old: Catalog, new: Catalog) -> bool:
     """Tell whether a sequence of a table has started again."""
     generations = {each.sequence_id: each.generation for each in old.owned_sequences(table_id)}
     return any(generations.get(each.sequence_id, each.generation) != each.generation for each in new.owned_sequences(table_id))
+
+
+def is_filled(old: TableDescriptor, new: TableDescriptor) -> bool:
+    """Tell whether a commit has filled columns of a small table in place.  Such a commit has no other writes."""
+    ids = {column.column_id for column in old.columns}
+    return any(column.was_filled and column.column_id not in ids for column in new.columns)
+
+
+async def differences(table: TableDescriptor, copy_id: int, reader: Reader) -> AsyncIterator[tuple[bytes | None, bytes | None]]:
+    """Yield the old and the new value of each row in which a table differs from a copy, or from none if that is 0.  Raises PortError.
+
+        CREATE TABLE, RESTORE, TRUNCATE     all rows are new, also those that a load has written before the commit
+        ALTER TABLE that rewrites           only the differences from the copy that it has left (`dsdb.sql.catalog.published_cuts`)
+
+    So a schema change itself sends no row, as in PostgreSQL: the subscriber converts and fills its own.
+    """
+    rows, decode = partial(index_rows, table, reader), rows_of(table).decode
+    async with aclosing(rows(copy_id)) as olds, aclosing(rows(table.rows_id)) as news:
+        old, new = await anext(olds, None), await anext(news, None)
+        while heads := [each[0] for each in (old, new) if each is not None]:
+            before = after = None
+            if old is not None and old[0] == min(heads):
+                before, old = old[1], await anext(olds, None)
+            if new is not None and new[0] == min(heads):
+                after, new = new[1], await anext(news, None)
+            # Equal rows may have different layouts.  Texts tell 1.0 from 1.00, and are equal for NaN.
+            if before != after and (before is None or after is None or repr(decode(before)) != repr(decode(after))):
+                yield before, after
+
+
+async def index_rows(table: TableDescriptor, reader: Reader, index_id: int) -> AsyncGenerator[tuple[bytes, bytes], None]:
+    """Yield the keys and values of a primary index that a table has or has had; none for the id 0.  Raises PortError."""
+    if index_id:
+        async for page in stored_pages(index_prefix(table.database_id, table.table_id, index_id), reader):
+            for row in page:
+                yield row

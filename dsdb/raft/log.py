@@ -10,7 +10,7 @@ Invariants:
 - Entries at or below `commit` are never truncated.
 - `generation` grows with every truncation, restore, and change of term or vote.  A durability mark counts only in the generation in which
   `ready()` returned it, because an entry may be truncated and appended again, equal, while an old sync still runs.
-- The tail holds every entry above min(stable, applying), so the usual path never reads entries back from storage.
+- The tail holds every entry above min(stable, applying), so the fast path never reads entries back from storage.
 
 Not here: the rules for appending (`leading`, `following`), and the bytes on disk (the store, behind `LogStorage`).
 """

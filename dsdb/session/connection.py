@@ -1,7 +1,7 @@
 """A client's connection, whatever its protocol: one task reads statements, runs them and answers them.
 
 A short statement costs only its read, its run and its send, without a new task or cancel scope, and the poller runs it directly
-(`dsdb.env.direct_runs`).  Meanwhile no task reads the connection.
+(`dsdb.env.poller`).  Meanwhile no task reads the connection.
 If the statement still runs after `watch_seconds`, or streams its result, a watcher starts to read, so that a cancellation or the end
 of the connection is noticed:
 

@@ -31,15 +31,16 @@ from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.sql.errors import (
     AdminShutdownError,
     IdleInTransactionError,
+    IdleSessionError,
     InternalError,
     ProtocolViolationError,
     QueryCanceledError,
     ShutdownError,
     SqlError,
     StatementTooComplexError,
+    TransactionTimeoutError,
     UnknownOutcomeError,
 )
-from dsdb.sql.errors.timeouts import IdleSessionError, TransactionTimeoutError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SenderInfo, SessionInfo
 from dsdb.sql.ports.counters import Counters

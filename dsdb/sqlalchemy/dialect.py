@@ -2,36 +2,38 @@
 
 SQLAlchemy's PostgreSQL dialect compiles the statements and reads the catalogue.  So `engine.dialect.name` is `postgresql`, and what
 libraries such as Alembic do for PostgreSQL also works here.
-
-Not here: the forms of URLs (`targets`).
 """
 
 import datetime
 import decimal
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from operator import itemgetter
 from types import ModuleType
 from typing import Any
+from urllib.parse import quote, urlencode
 from weakref import WeakKeyDictionary, finalize
 
 from sqlalchemy import types
-from sqlalchemy.dialects.postgresql import INTERVAL
-from sqlalchemy.dialects.postgresql.base import PGDialect
+from sqlalchemy.dialects.postgresql import INTERVAL, ranges
+from sqlalchemy.dialects.postgresql.base import PGDialect, PGExecutionContext
 from sqlalchemy.dialects.postgresql.ranges import AbstractMultiRange, AbstractSingleRange
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.engine.interfaces import IsolationLevel
 from sqlalchemy.engine.processors import to_decimal_processor_factory, to_float
+from sqlalchemy.exc import ArgumentError
 
 import dsdb
 from dsdb.driver.connection import Connection, connect
 from dsdb.sql.types.builtin.hstore import HSTORE, hstore_of
 from dsdb.sql.types.builtin.vectors import VectorType
+from dsdb.sql.types.ranges.values import EMPTY, Multirange, Range
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName
-from dsdb.sqlalchemy.many_parameters import DsdbExecutionContext
-from dsdb.sqlalchemy.ranges import MultipleRanges, SingleRange
-from dsdb.sqlalchemy.targets import target_of
 
 _FLOATS = (TypeName.REAL, TypeName.DOUBLE)
+
+ROWS_MIN = 100
+"""For fewer rows the time does not matter."""
 
 
 class _Number:
@@ -71,6 +73,58 @@ class _Interval(INTERVAL):
         return lambda value: f"INTERVAL '{value.days} days {value.seconds}.{value.microseconds:06} seconds'"
 
 
+class DsdbExecutionContext(PGExecutionContext):
+    """The execution of one statement.
+
+    `pandas.DataFrame.to_sql` and `connection.execute(insert(table), rows)` use this.
+
+    Invariants:
+    - The driver gets the same parameters as from SQLAlchemy's own loop.  Statements for which this is not certain are left to it.
+    """
+
+    @classmethod
+    def _init_compiled(
+        cls,
+        dialect: Any,
+        connection: Any,
+        dbapi_connection: Any,
+        execution_options: Any,
+        compiled: Any,
+        parameters: Sequence[Mapping[str, Any]],
+        *others: Any,
+        **options: Any,
+    ) -> Any:
+        """Return the context of a compiled statement."""
+        is_plain = len(parameters) >= ROWS_MIN and not options.get("param_dict") and _is_plain(compiled)
+        rows = _rows(compiled, parameters) if is_plain else None
+        # Two rows are enough for SQLAlchemy to see that there are many.
+        seen = parameters if rows is None else parameters[:2]
+        context: Any = super()._init_compiled(dialect, connection, dbapi_connection, execution_options, compiled, seen, *others, **options)
+        if rows is not None:
+            context.parameters, context.compiled_parameters = rows, parameters
+        return context
+
+
+def _is_plain(compiled: Any) -> bool:
+    """Return whether the parameters of a statement are just the values of a row, without defaults that Python computes."""
+    is_computed = compiled.insert_prefetch or compiled.update_prefetch or compiled.literal_execute_params or compiled.post_compile_params
+    return not is_computed and not compiled._insertmanyvalues and all(bind.key == name for bind, name in compiled.bind_names.items())
+
+
+def _rows(compiled: Any, parameters: Sequence[Mapping[str, Any]]) -> list[tuple[Any, ...]] | None:
+    """Return the values of all rows, in the order of the statement's placeholders; None if a row lacks one."""
+    converters = compiled._bind_processors
+    columns = []
+    for name in compiled.positiontup:
+        try:
+            column = list(map(itemgetter(name), parameters))
+        except KeyError:
+            return None
+        convert = converters.get(name)
+        columns.append(column if convert is None else list(map(convert, column)))
+    return list(zip(*columns)) or None
+
+
 class _Context(DsdbExecutionContext):
     def get_result_processor(self, type_: Any, colname: str, coltype: Any) -> Any:
         """Return the conversion of a column's values.  HSTORE and the types of pgvector's package expect text, not the driver's values."""
@@ -82,6 +136,44 @@ class _Context(DsdbExecutionContext):
             return process
         write = own.writer(SqlType(own.name))
         return lambda items: process(None if items is None else write(own.packed(items)))
+
+
+def _for_driver(value: Any) -> Any:
+    return Range(value.lower, value.upper, EMPTY if value.empty else value.bounds) if isinstance(value, ranges.Range) else value
+
+
+def _multirange(value: Any) -> Any:
+    """Convert a list of ranges, or one range, which SQLAlchemy gives the type of the multirange beside it."""
+    listed = [value] if isinstance(value, ranges.Range) else value
+    return Multirange(map(_for_driver, listed)) if isinstance(listed, list | tuple) else value
+
+
+def _for_caller(value: Any) -> ranges.Range[Any]:
+    return ranges.Range(value.lower, value.upper, bounds=value.bounds) if value else ranges.Range(empty=True)
+
+
+class SingleRange(ranges.AbstractSingleRangeImpl[Any]):
+    """A range."""
+
+    def bind_processor(self, dialect: object) -> Callable[[Any], Any]:
+        """Return the conversion of parameters."""
+        return _for_driver
+
+    def result_processor(self, dialect: object, coltype: object) -> Callable[[Any], Any]:
+        """Return the conversion of results."""
+        return lambda value: _for_caller(value) if isinstance(value, Range) else value
+
+
+class MultipleRanges(ranges.AbstractMultiRangeImpl[Any]):
+    """A multirange."""
+
+    def bind_processor(self, dialect: object) -> Callable[[Any], Any]:
+        """Return the conversion of parameters."""
+        return _multirange
+
+    def result_processor(self, dialect: object, coltype: object) -> Callable[[Any], Any]:
+        """Return the conversion of results."""
+        return lambda value: ranges.MultiRange(map(_for_caller, value)) if isinstance(value, list) else value
 
 
 class DsdbDialect(PGDialect):
@@ -201,3 +293,28 @@ class DsdbDialect(PGDialect):
     def is_disconnect(self, e: Exception, connection: Any, cursor: object) -> bool:
         """Return whether an error means that the connection is lost, so that the pool replaces its connections."""
         return isinstance(e, dsdb.Error) and (e.sqlstate or "").startswith(("08", "57P"))
+
+
+def target_of(url: URL) -> str | None:
+    """Return the target for `dsdb.connect`, without the password.  Raises ArgumentError.
+
+    dsdb://user:password@h1:7432/db?lock_timeout=5s     a cluster; the options are those of the driver
+    dsdb://h1,h2,h3/db                                  several hosts at port 7432
+    dsdb:///db?host=h1:7432&host=h2:7433                several hosts with ports, as with psycopg
+    dsdb:///path/to/directory                           a node in this process
+    dsdb://                                             a node in memory
+    """
+    options = [(name, value) for name, values in url.normalized_query.items() for value in values]
+    hosts = [value for name, value in options if name == "host"]
+    options = [(name, value) for name, value in options if name != "host"]
+    if url.host and hosts:
+        raise ArgumentError("the URL names hosts twice: before the path and with ?host=")
+    if url.host:
+        host = f"[{url.host}]" if ":" in url.host else url.host
+        hosts = [host if url.port is None else f"{host}:{url.port}"]
+    if not hosts:
+        if options or url.username:
+            raise ArgumentError("the URL has options and no host", "Write dsdb://host:7432/database, or dsdb:///directory without options.")
+        return url.database or None
+    user = f"{quote(url.username, safe='')}@" if url.username else ""
+    return f"dsdb://{user}{','.join(hosts)}/{quote(url.database or '', safe='')}" + (f"?{urlencode(options)}" if options else "")

@@ -15,14 +15,14 @@ T = TypeVar("T")
 C_co = TypeVar("C_co", covariant=True)
 
 
-class Beginning(Protocol[C_co]):
+class TransactionSource(Protocol[C_co]):
     """An Engine, whose transactions have a Connection, or a sessionmaker, whose transactions have a Session."""
 
     def begin(self) -> AbstractContextManager[C_co]:
         """Return a context manager for a transaction."""
 
 
-def run(source: Beginning[C_co], work: Callable[[C_co], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
+def run(source: TransactionSource[C_co], work: Callable[[C_co], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
     """Call `work(connection)`, or `work(session)`, in a transaction, commit it, and return the result.
 
     If this fails with SQLSTATE 40001, it is repeated after a random pause.  So `work` may run several times, and must read what it changes

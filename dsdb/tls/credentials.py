@@ -9,13 +9,13 @@ Invariants:
 Open connections keep the certificate with which they were opened.
 """
 
+import hashlib
 import logging
 import ssl
 import time
 from pathlib import Path
 from typing import NamedTuple
 
-from dsdb.tls.binding import certificate_hash
 from dsdb.tls.channel import TlsChannel
 from dsdb.tls.contexts import client_context, http_context, server_context
 from dsdb.tls.errors import CertificateError, HandshakeError
@@ -27,6 +27,18 @@ log = logging.getLogger("dsdb.tls")
 EXPIRES_SOON_S = 14 * 24 * 3600
 """The log warns if a certificate expires within this time."""
 _HANDSHAKE_ROUNDS_MAX = 6
+
+_SEQUENCE = 0x30
+_HASHES = {
+    bytes.fromhex("06082a8648ce3d040302"): "sha256",  # ECDSA
+    bytes.fromhex("06082a8648ce3d040303"): "sha384",
+    bytes.fromhex("06082a8648ce3d040304"): "sha512",
+    bytes.fromhex("06092a864886f70d01010b"): "sha256",  # RSA
+    bytes.fromhex("06092a864886f70d01010c"): "sha384",
+    bytes.fromhex("06092a864886f70d01010d"): "sha512",
+}
+"""Hash of a certificate, by the encoded name of the algorithm that signed it."""
+_FIRST_END = "-----END CERTIFICATE-----"
 
 
 class _Contexts(NamedTuple):
@@ -58,7 +70,7 @@ class NodeCredentials:
 
     @property
     def binding(self) -> bytes | None:
-        """Return the hash of the certificate in the context that `server` has returned last (`dsdb.tls.binding`)."""
+        """Return the hash of the certificate in the context that `server` has returned last (`dsdb.tls.credentials`)."""
         return self._contexts.binding
 
     def client(self) -> ssl.SSLContext:
@@ -134,3 +146,28 @@ def _handshake_with_itself(server: ssl.SSLContext, client: ssl.SSLContext, host:
             return ours.identity()
         ours.feed(theirs.outgoing())
     raise HandshakeError("the handshake does not end")
+
+
+def certificate_hash(path: Path) -> bytes | None:
+    """Return the hash of the first certificate in a file, which `ssl` has loaded; None if its signature names no hash.
+
+    Certificate ::= SEQUENCE { tbsCertificate SEQUENCE {…}, signatureAlgorithm SEQUENCE { OBJECT IDENTIFIER, … }, … }
+    """
+    pem = path.read_text(errors="replace")
+    begin = pem.index("-----BEGIN CERTIFICATE-----")
+    der = ssl.PEM_cert_to_DER_cert(pem[begin : pem.index(_FIRST_END, begin) + len(_FIRST_END)])
+    outer, _ = _content(der, 0)
+    _, algorithm = _content(der, outer)
+    name, _ = _content(der, algorithm)
+    found = _HASHES.get(der[name : name + 2 + der[name + 1]])
+    return None if found is None else hashlib.new(found, der).digest()
+
+
+def _content(der: bytes, at: int) -> tuple[int, int]:
+    """Return where the content of the sequence at a position begins and ends."""
+    assert der[at] == _SEQUENCE, "OpenSSL has read this certificate"
+    size, begin = der[at + 1], at + 2
+    if size >= 0x80:
+        begin += size - 0x80
+        size = int.from_bytes(der[at + 2 : begin], "big")
+    return begin, begin + size

@@ -22,7 +22,7 @@ RANGES_AT_ONCE = 8
 """Ranges that are asked at the same time.  Their first replies wait in memory until it is their turn, with up to 4 MiB each."""
 
 
-class ChangesAsked(NamedTuple):
+class ChangesQuery(NamedTuple):
     """Versions with after < ts ≤ until.  with_base: also the value at `after` of each changed key."""
 
     after: Timestamp
@@ -45,7 +45,7 @@ class ChangesAsked(NamedTuple):
         return span.clipped(Span(spans[0].start, spans[-1].end)) if spans else Span(span.end, span.end)
 
 
-async def read_changes(sender: Sender, span: Span, asked: ChangesAsked) -> AsyncGenerator[VersionBatch]:
+async def read_changes(sender: Sender, span: Span, asked: ChangesQuery) -> AsyncGenerator[VersionBatch]:
     """Yield the changes of a span.  Raises KvError."""
     rest, below = span, None
     cuts = 0
@@ -70,7 +70,7 @@ async def read_changes(sender: Sender, span: Span, asked: ChangesAsked) -> Async
                 break
 
 
-async def _first_parts(sender: Sender, span: Span, asked: ChangesAsked) -> list[Span]:
+async def _first_parts(sender: Sender, span: Span, asked: ChangesQuery) -> list[Span]:
     """Return the parts of a span in its first ranges."""
     parts: list[Span] = []
     while not (span := asked.narrowed(span)).is_empty and len(parts) < RANGES_AT_ONCE:
@@ -80,7 +80,7 @@ async def _first_parts(sender: Sender, span: Span, asked: ChangesAsked) -> list[
     return parts
 
 
-async def _ask(sender: Sender, part: Span, asked: ChangesAsked, below: Timestamp | None) -> ChangesReply:
+async def _ask(sender: Sender, part: Span, asked: ChangesQuery, below: Timestamp | None) -> ChangesReply:
     fields = (asked.after, asked.until, below, asked.with_base, asked.only_first, asked.overlapping(part))
     reply = await sender.send(part.start, lambda desc: ChangesRequest(desc.range_id, part, *fields))
     assert isinstance(reply, ChangesReply)

@@ -15,12 +15,12 @@ from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.notifications.sending import Announcement, NotificationSender
 from dsdb.txn.sampling import TxnSampler
-from dsdb.txn.sender import PATIENCE_S, Sender
+from dsdb.txn.sender import BUDGET_S, Sender
 from dsdb.txn.transaction import KvTransaction
 from dsdb.txn.writes import TxnServices
 
-PATIENCE_AGAIN_S = 5.0
-"""Least patience of a repeated attempt, however long earlier ones took.  It exceeds the time of any fail-over."""
+RETRY_BUDGET_MIN_S = 5.0
+"""Least budget of a repeated attempt, however long earlier ones took.  It exceeds the time of any fail-over."""
 
 
 class AttemptIds:
@@ -84,9 +84,9 @@ class TransactionFactory:
         """Begin a transaction.  It costs nothing until it reads or commits.
 
         read_ts: read the past at this timestamp, and write nothing.  start_ts: age of the transaction, if this repeats an earlier attempt.
-        spent_s: time that earlier attempts took; it reduces the patience of this one.
+        spent_s: time that earlier attempts took; it reduces the budget of this one.
         """
-        sender = Sender(self._router, self._oracle, max(PATIENCE_S - spent_s, PATIENCE_AGAIN_S) if spent_s else PATIENCE_S)
+        sender = Sender(self._router, self._oracle, max(BUDGET_S - spent_s, RETRY_BUDGET_MIN_S) if spent_s else BUDGET_S)
         sampler = self.sampler
         sampler.countdown -= 1
         sample = None if sampler.countdown else sampler.begin(is_retry=start_ts is not None)

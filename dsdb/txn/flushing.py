@@ -110,7 +110,7 @@ class FlushedWrites:
         self._has_ended = False
 
     def sender(self) -> Sender:
-        """Return a sender with full patience for one operation."""
+        """Return a sender with a full budget for one operation."""
         return Sender(self._router, self._oracle)
 
     async def flush(

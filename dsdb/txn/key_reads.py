@@ -44,7 +44,7 @@ async def read_in_one_range(
         ts = await sender.fresh()
     lookups = None if expected is None or sender.is_led_locally(entry) else expected()
     request = ReadRequest(entry.desc.range_id, keys, ts, owner, False, True, sequence, lookups)
-    first = router.begin_at(entry, request, sender.patience_s)
+    first = router.begin_at(entry, request, sender.budget_s)
     if first is None:
         return None
     reply: object = first.answer

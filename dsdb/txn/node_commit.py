@@ -130,7 +130,7 @@ class NodeCommit:
 
     async def _send(self, request: NodeCommitRequest) -> Reply | None:
         sender, began = self._sender, self._sender.now()
-        first = sender.router.begin_at(self._home, request, sender.patience_s)
+        first = sender.router.begin_at(self._home, request, sender.budget_s)
         answer: Any = None if first is None else first.answer
         if isinstance(answer, Pending):
             # This wait ignores a cancellation without a cancel scope, which would cost more than it does.
@@ -140,7 +140,7 @@ class NodeCommit:
         if reply is None:
             with trio.CancelScope(shield=True):
                 try:
-                    reply = await sender.router.send_once(self._home, request, first, sender.patience_s)
+                    reply = await sender.router.send_once(self._home, request, first, sender.budget_s)
                 except KvError as error:
                     sender.count_wait(began)
                     if isinstance(error.detail, _OF_TRANSACTION):

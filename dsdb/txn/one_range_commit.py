@@ -73,7 +73,7 @@ class OneRangeCommit:
             return None
         self._first_ts = first_ts
         request = self._request(entry, ts, plan.reads, has_other_reads=False)
-        self._first = sender.router.begin_at(entry, request, sender.patience_s)
+        self._first = sender.router.begin_at(entry, request, sender.budget_s)
         return self._first
 
     async def run(self) -> Timestamp | None:
@@ -150,7 +150,7 @@ class OneRangeCommit:
             return None
         is_chosen_here = bool(plan.present or self._sender.room)
         if not is_chosen_here and (not plan.reads or (whole.start <= plan.reads[0].start and plan.reads[-1].end <= whole.end)):
-            # The usual case, in which thousands of spans need not be cut one by one.
+            # The fast path, in which thousands of spans need not be cut one by one.
             return self._request(entry, ts, plan.reads, has_other_reads=False)
         elsewhere = spans_outside(plan.reads, whole)
         has_other_reads = is_chosen_here or bool(elsewhere)

@@ -131,7 +131,7 @@ class ParallelCommit:
         entry, beside = groups.pop(sum([entry.end_key <= meta.anchor for entry, _ in groups]))
         staging = _Staging(meta, ts, self._keys, beside, self._values)
         self._has_sent = self._has_staged = True
-        first = sender.router.begin_at(entry, staging.request(entry.desc), sender.patience_s)
+        first = sender.router.begin_at(entry, staging.request(entry.desc), sender.budget_s)
         firsts = sender.begin_by_range(groups, partial(self._prewrite_request, ts))
         self._begun = _Try(staging, first, (groups, firsts))
         return [*firsts, first]

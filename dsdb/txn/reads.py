@@ -40,7 +40,7 @@ from dsdb.sql.ports.transactions import (
 from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import Mark, Overlay
-from dsdb.txn.change_reads import ChangesAsked, read_changes
+from dsdb.txn.change_reads import ChangesQuery, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.isolation.checks import Check
 from dsdb.txn.isolation.read_snapshot import CACHED_KEYS_MAX, ReadSnapshot, ValueCache
@@ -65,7 +65,7 @@ _Locked: TypeAlias = dict[bytes, tuple[bool, bytes | None]]
 """For each key whether it is locked, and its value."""
 
 
-class _LockAsked(NamedTuple):
+class _LockOptions(NamedTuple):
     """The terms of a locking read.  timeout_s: limits each wait for other holders."""
 
     wait: LockWait
@@ -249,7 +249,7 @@ class TxnReads(TxnWrites, eq=False):
         if self._flushed is not None:
             await self._undo_flushed()
         rest = sorted({key for key in keys if self._buffer.get(key) is None})
-        ask = _LockAsked(LockWait(wait.value), timeout_s, strength)
+        ask = _LockOptions(LockWait(wait.value), timeout_s, strength)
         try:
             found = await (self._lock(rest, ask, self._snapshot) if self._weak is None else self._lock_weakly(rest, ask, self._weak))
             if strength is LockStrength.UPDATE and len(rest) < len(keys) and self._locks is not None and self._locks.has_weaker:
@@ -314,7 +314,7 @@ class TxnReads(TxnWrites, eq=False):
                     raise StatementRetryError("another transaction changed a row that this statement had read", error.detail.key) from error
                 raise self.port_error(error) from error
 
-    async def _lock(self, rest: list[bytes], ask: _LockAsked, snapshot: ReadSnapshot | None) -> _Locked:
+    async def _lock(self, rest: list[bytes], ask: _LockOptions, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
         moves, weak = 0, self._weak
         found = self._locked_before(rest, ask.strength, snapshot, weak) if weak is not None and weak.held else {}
@@ -374,7 +374,7 @@ class TxnReads(TxnWrites, eq=False):
             snapshot.values.keep(held, held.values())
         return {key: (True, value) for key, value in held.items()}
 
-    async def _lock_weakly(self, keys: list[bytes], ask: _LockAsked, weak: WeakLevel) -> _Locked:
+    async def _lock_weakly(self, keys: list[bytes], ask: _LockOptions, weak: WeakLevel) -> _Locked:
         current, statement, is_repeatable = self._snapshot, weak.statement, weak.isolation is Isolation.REPEATABLE_READ
         if ask.strength is LockStrength.KEY_SHARE:
             found = await self._lock(keys, ask, None)
@@ -498,16 +498,16 @@ class TxnReads(TxnWrites, eq=False):
         self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False, within: Sequence[Span] = ()
     ) -> AsyncGenerator[VersionBatch]:
         """Read the versions of a span with after < ts ≤ until."""
-        return self._versions(span, ChangesAsked(after, until, with_base, within=within))
+        return self._versions(span, ChangesQuery(after, until, with_base, within=within))
 
     async def version_of(self, key: bytes) -> Timestamp | None:
         """Return the commit timestamp of a key's row."""
-        asked = ChangesAsked(MIN_TIMESTAMP, await self.read_timestamp(), with_base=False, only_first=True)
+        asked = ChangesQuery(MIN_TIMESTAMP, await self.read_timestamp(), with_base=False, only_first=True)
         async with contextlib.aclosing(self._versions(point_span(key), asked)) as batches:
             batch = await anext(batches, None)
         return None if batch is None or batch.values[0] is None else batch.timestamps[0]
 
-    async def _versions(self, span: Span, asked: ChangesAsked) -> AsyncGenerator[VersionBatch]:
+    async def _versions(self, span: Span, asked: ChangesQuery) -> AsyncGenerator[VersionBatch]:
         try:
             if asked.until > self._sender.oracle.latest and asked.until > await self._sender.fresh():
                 raise future_read_error()

@@ -1,9 +1,9 @@
-"""Sends the requests of one transaction to ranges and to the oracle, within a common time limit, its *patience*.
+"""Sends the requests of one transaction to ranges and to the oracle, within a common time limit, its *time budget*.
 
 Invariants:
 - All calls of a transaction together wait only so long for ranges that do not answer.  A call that takes longer than usual shortens the
-  patience for the next ones.  Calls of one round wait together and count once.
-- Patience recovers with the time between calls, so a transaction of many statements survives many slow ones.
+  budget for the next ones.  Calls of one round wait together and count once.
+- The budget recovers with the time between calls, so a transaction of many statements survives many slow ones.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -25,10 +25,10 @@ T = TypeVar("T")
 P = TypeVar("P", bytes, Span)
 Groups: TypeAlias = Sequence[tuple[CachedRange, tuple[P, ...]]]
 """Keys or spans, by range."""
-PATIENCE_S = 10.0
+BUDGET_S = 10.0
 """Total time that a transaction waits for ranges and the oracle that do not answer."""
-PATIENCE_LEAST_S = 1.0
-"""Each call may take so long without a loss of patience: this is work, not waiting."""
+BUDGET_MIN_S = 1.0
+"""Each call may take so long without spending the budget: this is work, not waiting."""
 FEW_ITEMS = 64
 """Requests for so few keys or spans all begin at once, without tasks: they take this node's own store less than a millisecond."""
 CUTS_MAX = 10
@@ -41,46 +41,46 @@ class Sender:
     room = 0
     """Numbers that must stay unused below its timestamps, if the oracle's spacing is too small (rule 58)."""
 
-    def __init__(self, router: Router, oracle: OracleClient, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, router: Router, oracle: OracleClient, budget_s: float = BUDGET_S) -> None:
         self.router = router
         self.oracle = oracle
         self.now = router.clock.now
         """This node's monotonic clock, in seconds."""
-        self.patience_s = self._patience_most_s = patience_s
+        self.budget_s = self._budget_max_s = budget_s
         """Remaining time for a range that does not answer."""
         self._called_at = self.now()
         """End of the last call."""
         self._rounds = 0
-        """Rounds in progress.  Only a round as a whole costs patience, not its calls."""
+        """Rounds in progress.  Only a round as a whole costs budget, not its calls."""
 
     def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request]) -> FirstTry | None:
         """Begin a `send` of a round without waiting; see `Router.begin`."""
-        return self.router.begin(key, make, self.patience_s)
+        return self.router.begin(key, make, self.budget_s)
 
     def begin_by_range(self, groups: Groups[P], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]) -> list[FirstTry | None]:
         """Begin the requests of `send_by_range` for a few items without waiting."""
-        return [self.router.begin_at(entry, ask(entry.desc, group), self.patience_s) for entry, group in groups]
+        return [self.router.begin_at(entry, ask(entry.desc, group), self.budget_s) for entry, group in groups]
 
     def count_wait(self, began: float) -> None:
         """Count a wait that has just ended as a call."""
-        self._lose_patience(self._begin(began))
+        self._spend_budget(self._begin(began))
 
     async def first_reply(self, first: FirstTry, answer: Pending[Reply]) -> Reply | None:
         """Wait for the reply to a first try.  Return None if it has failed or was slow; then pass it to `send`."""
         await answer.wait_settled()
-        return answer.peek() if self.now() - first.began < PATIENCE_LEAST_S else None
+        return answer.peek() if self.now() - first.began < BUDGET_MIN_S else None
 
     async def send(
         self, key: bytes, make: Callable[[RangeDescriptor], Request], copies: SentCopies | None = None, first: FirstTry | None = None
     ) -> Reply:
         """Send a request to the range that holds `key`; see `Router.send`.  Raises KvError."""
         if self._rounds:
-            return await self.router.send(key, make, deadline_s=self.patience_s, copies=copies, first=first)
+            return await self.router.send(key, make, deadline_s=self.budget_s, copies=copies, first=first)
         began = self._begin(None if first is None else first.began)
         try:
-            return await self.router.send(key, make, deadline_s=self.patience_s, copies=copies, first=first)
+            return await self.router.send(key, make, deadline_s=self.budget_s, copies=copies, first=first)
         finally:
-            self._lose_patience(began)
+            self._spend_budget(began)
 
     async def fresh(self, above: Timestamp = MIN_TIMESTAMP) -> Timestamp:
         """Take a timestamp above `above` from the oracle.  Raises KvError."""
@@ -88,11 +88,11 @@ class Sender:
         try:
             while True:
                 fresh = partial(self.oracle.fresh_with_room, self.room) if self.room else self.oracle.fresh
-                ts = await fresh(timeout_s=self.patience_s)
+                ts = await fresh(timeout_s=self.budget_s)
                 if ts > above:
                     return ts
         finally:
-            self._lose_patience(began)
+            self._spend_budget(began)
 
     async def lookup(self, key: bytes) -> CachedRange:
         """Return the range that holds a key.  Raises KvError."""
@@ -117,7 +117,7 @@ class Sender:
             return found
         finally:
             self._rounds -= 1
-            self._lose_patience(began)
+            self._spend_budget(began)
 
     async def send_by_range(
         self,
@@ -209,16 +209,16 @@ class Sender:
         """Start a call, and return the time.  began: of a call that is under way already."""
         began = self.now() if began is None else began
         if not self._rounds:
-            self.patience_s = min(self.patience_s + began - self._called_at, self._patience_most_s)
+            self.budget_s = min(self.budget_s + began - self._called_at, self._budget_max_s)
         return began
 
-    def _lose_patience(self, began: float) -> None:
+    def _spend_budget(self, began: float) -> None:
         if self._rounds:
             return
         self._called_at = self.now()
-        slow_s = self._called_at - began - PATIENCE_LEAST_S
+        slow_s = self._called_at - began - BUDGET_MIN_S
         if slow_s > 0:
-            self.patience_s = max(self.patience_s - slow_s, PATIENCE_LEAST_S)
+            self.budget_s = max(self.budget_s - slow_s, BUDGET_MIN_S)
 
 
 def _request_of(

@@ -163,7 +163,7 @@ class SpanScans:
         are_begun = True
         for entry, cursors in groups:
             request = self._request(entry, cursors)
-            first = sender.router.begin_at(entry, request, sender.patience_s)
+            first = sender.router.begin_at(entry, request, sender.budget_s)
             if first is not None and len(groups) == 1:
                 reply = await sender.first_reply(first, first.answer) if isinstance(first.answer, Pending) else first.answer
                 if reply is not None:

@@ -235,7 +235,7 @@ class KvTransaction(TxnReads, eq=False):
     async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
         """Commit; see `dsdb.sql.ports.transactions.Transaction.commit`.
 
-        Cancellation: waits for the outcome, within the transaction's patience, because a commit that may have taken effect must not be
+        Cancellation: waits for the outcome, within the transaction's budget, because a commit that may have taken effect must not be
         reported as cancelled.  A wait for the lock of another transaction ends at once.
         """
         if self._sample is not None:

@@ -31,7 +31,7 @@ from dsdb.txn.port_errors import (
     port_error,
 )
 from dsdb.txn.sampling import TxnSample
-from dsdb.txn.sender import PATIENCE_S, Sender
+from dsdb.txn.sender import BUDGET_S, Sender
 
 WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
@@ -207,8 +207,8 @@ class TxnWrites(msgspec.Struct, eq=False):
 
     @property
     def has_waited_long(self) -> bool:
-        """Whether it has spent most of its patience on ranges or an oracle that did not answer."""
-        return self._sender.patience_s < PATIENCE_S / 2
+        """Whether it has spent most of its budget on ranges or an oracle that did not answer."""
+        return self._sender.budget_s < BUDGET_S / 2
 
     @property
     def has_flushed(self) -> bool:

@@ -1,7 +1,6 @@
 """The program of a worker process, which runs functions in Python for a node: `python -m dsdb.worker`.
 
-    __main__ ─▶ confinement: limits memory, ends with the node
-             ─▶ channel: the messages of `dsdb.sql.python.messages`
+    __main__ ─▶ channel: the messages of `dsdb.sql.python.messages`
                  ├─ calls: plpython3u ─▶ plpy, values
                  └─ arrays: plpyarrow
 

@@ -530,7 +530,7 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     icu_locale: str | None = None
     """As CREATE DATABASE named them.  The last is None unless the provider is ICU."""
     locale: Locale | None = None
-    """What follows from them; None for the order of code points and the letters of Unicode."""
+    """The resulting locale; None for the order of code points and the letters of Unicode."""
     has_public: bool = True
     """False after DROP SCHEMA public.  No object is in that schema then."""
     public_owner_id: int | None = None

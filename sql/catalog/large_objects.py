@@ -99,7 +99,7 @@ def users_own(catalog: CatalogSnapshot, database_id: int, listed: Iterable[_List
     return list(listed) if schema is None else [each for each in listed if each.schema_id != schema.schema_id]
 
 
-class _Shown(NamedTuple):
+class _CatalogView(NamedTuple):
     """A table of pg_catalog as a query of a stored one.  Its last output is `tableoid`."""
 
     stored: str
@@ -109,11 +109,11 @@ class _Shown(NamedTuple):
 _ITEM = "CASE WHEN g::oid = 0 THEN '' ELSE g::text END || '=' || l || '/' || b::text"
 _LIST = f"ARRAY(SELECT {_ITEM} FROM unnest(grantees, letters, grantors) WITH ORDINALITY u (g, l, b, n) ORDER BY n)"
 _SHOWN = {
-    "pg_largeobject": _Shown(PAGES, "SELECT oid, number, data, 2613::oid FROM {}"),
-    "pg_largeobject_metadata": _Shown(
+    "pg_largeobject": _CatalogView(PAGES, "SELECT oid, number, data, 2613::oid FROM {}"),
+    "pg_largeobject_metadata": _CatalogView(
         OBJECTS, f"SELECT oid, owner::oid, CASE WHEN letters IS NOT NULL THEN {_LIST} END, 2995::oid FROM {{}}"
     ),
-    "pg_description": _Shown(
+    "pg_description": _CatalogView(
         COMMENTS,
         "SELECT *, tableoid FROM ONLY pg_catalog.pg_description UNION ALL SELECT oid, 2613::oid, 0, description, 2609::oid FROM {}",
     ),

@@ -227,7 +227,7 @@ class NodeLease:
         """Read the newest catalogue and lease it.  Raises CannotConnectNowError, SerializationError.
 
         Calls share a renewal that began after them; a failed one fails for all calls that came before its end.
-        spent_s: time that the caller's statement has taken already; it reduces the patience of the renewal.
+        spent_s: time that the caller's statement has taken already; it reduces the time budget of the renewal.
         """
         asked, failures, latest = self._renewals, self._failures, trio.current_time() + PROMISE_S
         while True:
@@ -340,7 +340,7 @@ class NodeLease:
             return
         self._current.lease_expiration = MIN_TIMESTAMP
         with suppress(PortError, SqlError):
-            # A commit cannot be cancelled.  So it gets the least patience, and a read first shows that the range answers.
+            # A commit cannot be cancelled.  So it gets the least time budget, and a read first shows that the range answers.
             txn = self._begin(spent_s=math.inf)
             await txn.get([lease_key(self.node_id)])
             txn.delete(lease_key(self.node_id))
@@ -404,7 +404,7 @@ class NodeLease:
         return self._stored is None or self._stored.version < notice.version
 
     async def _wait_unused_before(self, edition: int, *, is_patient: bool) -> bool:
-        """Wait until no statement can read or commit under an earlier edition.  Without patience, return False after a short time."""
+        """Wait until no statement can read or commit under an earlier edition.  Unless is_patient, return False after a short time."""
         for pauses in itertools.count():
             if self.users is not None and self._current is not None:
                 await self.users.adopt(self._current)

@@ -1,9 +1,9 @@
-"""Cuts the writes of a transaction to a published table into parts, at the schema changes after which they would be sent otherwise.
+"""Cuts the writes of a transaction to a published table into parts, at the schema changes that alter how they are sent.
 
     UPDATE t ▸ cut ▸ ALTER TABLE t ALTER n TYPE … ▸ UPDATE t ▸ cut ▸ ALTER TABLE t RENAME … ▸ COMMIT
 
 All rows of a transaction have one timestamp, so a stream cannot see which came before a schema change.  The commit therefore stores each
-`Cut`, with the catalogue of its moment, and the stream sends each part under that (`dsdb.publishing.rewrites`).
+`Cut`, with the catalogue of its moment, and the stream sends each part under that (`dsdb.publishing.commit_stream`).
 
 Invariants:
 - Each part of a table's writes is in a primary index of its own.  A write that would mix two parts is refused.

@@ -1,8 +1,8 @@
-"""Leads a table from one version to another in steps that can coexist: the online schema change of F1.
+"""Migrates a table from one version to another in steps that can coexist: the online schema change of F1.
 
     next_step(current, target) ─▶ Step: the work to be done now, and the version to publish after it ─▶ … ─▶ the target
 
-The stored descriptor says how far a change has come, so any node can continue it.  Work may be done twice.  To undo a change, lead the
+The stored descriptor says how far a change has come, so any node can continue it.  Work may be done twice.  To undo a change, migrate the
 table back to its first version.
 
     column        known layout ▸ hidden ▸ [fill] ▸ visible, perhaps in place of another one

@@ -4,10 +4,71 @@ A message names the problem and the value; a hint names the next step.  These er
 environment.  A bug of dsdb becomes InternalError, which only the root of a session raises.
 """
 
-from dsdb.sql.errors.base import ErrorT as ErrorT
-from dsdb.sql.errors.base import NamedTable as NamedTable
-from dsdb.sql.errors.base import SqlError as SqlError
-from dsdb.sql.errors.base import concerning as concerning
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, ClassVar, Protocol, TypeVar
+
+if TYPE_CHECKING:
+    from dsdb.sql.errors.notice import Notice
+
+CONTEXT_CHARS_MAX = 20_000
+"""The context of an error leaves out the outer calls beyond this length."""
+
+
+class NamedTable(Protocol):
+    """A table's descriptor."""
+
+    @property
+    def name(self) -> str:
+        """Its name."""
+
+    @property
+    def schema_id(self) -> int:
+        """Id of its schema, 0 for `public`."""
+
+
+class SqlError(Exception):
+    """Base of all SQL errors.
+
+    position: offset of the token at fault in the statement's text, in characters, from 1; None if unknown.  schema, table, column,
+    constraint: names of what the error is about, where PostgreSQL gives them as fields; schema_id: of the schema, 0 for `public`.
+    context: a line for each call of a function that the error has ended, the innermost first.  datatype: the name of a type.
+    shown_values: id of a table, ids of its columns whose values `detail` shows, and the detail for users who may not read them.
+    """
+
+    sqlstate: str = "XX000"
+    notices: "Sequence[Notice]" = ()
+    """Those of the statement before the error, which the client receives first."""
+    routine: ClassVar[str | None] = None
+    """The function of PostgreSQL that raises it, if clients tell errors apart by that."""
+
+    def __init__(self, message: str, *, detail: str | None = None, hint: str | None = None, position: int | None = None) -> None:
+        super().__init__(message)
+        self.message = message
+        self.detail = detail
+        self.hint = hint
+        self.position = position
+        self.schema: str | None = None
+        self.schema_id = 0
+        self.table: str | None = None
+        self.column: str | None = None
+        self.constraint: str | None = None
+        self.datatype: str | None = None
+        self.context: str | None = None
+        self.shown_values: tuple[int, tuple[int, ...], str | None] | None = None
+
+    def add_context(self, line: str) -> None:
+        """Note a call that the error passes on its way to the client."""
+        if self.context is None or len(self.context) < CONTEXT_CHARS_MAX:
+            self.context = line if self.context is None else f"{self.context}\n{line}"
+
+
+ErrorT = TypeVar("ErrorT", bound=SqlError)
+
+
+def concerning(error: ErrorT, table: NamedTable, *, column: str | None = None, constraint: str | None = None) -> ErrorT:
+    """Return an error with the names of what it is about."""
+    error.table, error.schema_id, error.column, error.constraint = table.name, table.schema_id, column, constraint
+    return error
 
 
 class SqlConnectionError(SqlError):
@@ -576,3 +637,186 @@ class InternalError(SqlError):
     """A bug in dsdb.  The log has the details."""
 
     sqlstate = "XX000"
+
+
+class TransactionTimeoutError(InvalidTransactionStateError):
+    """A transaction has taken longer than transaction_timeout."""
+
+    sqlstate = "25P04"
+
+
+class IdleSessionError(SqlError):
+    """A session has had no statement for longer than idle_session_timeout."""
+
+    sqlstate = "57P05"
+
+
+class UntranslatableCharacterError(SqlError):
+    """An encoding lacks a character."""
+
+    sqlstate = "22P05"
+
+
+class UnsupportedEscapeError(SqlError):
+    """A JSON string contains an escape for which no character exists."""
+
+    sqlstate = "22P05"
+
+
+class JsonPathError(SqlError):
+    """A path does not fit the value."""
+
+    sqlstate = "22038"
+
+
+class MissingMemberError(SqlError):
+    """A strict path names a member that an object lacks."""
+
+    sqlstate = "2203A"
+
+
+class MissingArrayError(SqlError):
+    """A strict path treats a value as an array that is none."""
+
+    sqlstate = "22039"
+
+
+class MissingObjectError(SqlError):
+    """A strict path treats a value as an object that is none."""
+
+    sqlstate = "2203C"
+
+
+class SubscriptError(SqlError):
+    """A strict path names an element beyond the end of an array."""
+
+    sqlstate = "22033"
+
+
+class NonNumericItemError(SqlError):
+    """A path applies a method of numbers to another value."""
+
+    sqlstate = "22036"
+
+
+class MissingNumberError(SqlError):
+    """A path puts a sign before a value that is no number."""
+
+    sqlstate = "2203B"
+
+
+class DuplicateJsonKeyError(SqlError):
+    """An object WITH UNIQUE KEYS has a key twice."""
+
+    sqlstate = "22030"
+
+
+class PathDatetimeError(SqlError):
+    """A path applies a method of dates and times to another value."""
+
+    sqlstate = "22031"
+
+
+class SeveralJsonItemsError(SqlError):
+    """The path of JSON_VALUE or JSON_QUERY finds more than one item."""
+
+    sqlstate = "22034"
+
+
+class NoJsonItemError(SqlError):
+    """A path with ERROR ON EMPTY finds no item."""
+
+    sqlstate = "22035"
+
+
+class ScalarRequiredError(SqlError):
+    """The path of JSON_VALUE finds an array or an object."""
+
+    sqlstate = "2203F"
+
+
+class ZoneOffsetError(SqlError):
+    """An offset from UTC has more than 15 hours, or more than 59 minutes or seconds."""
+
+    sqlstate = "22009"
+
+
+class IntervalOverflowError(SqlError):
+    """A field in the text of an interval is too large."""
+
+    sqlstate = "22015"
+
+
+class FrameOffsetError(SqlError):
+    """The offset of PRECEDING or FOLLOWING is negative or NaN."""
+
+    sqlstate = "22013"
+
+
+class NtileError(SqlError):
+    """The argument of ntile is not positive."""
+
+    sqlstate = "22014"
+
+
+class NthValueError(SqlError):
+    """The place that nth_value takes is not positive."""
+
+    sqlstate = "22016"
+
+
+class InvalidFunctionDefinitionError(SqlError):
+    """The arguments, result, options and body of a routine do not fit together."""
+
+    sqlstate = "42P13"
+
+
+class DuplicateFunctionError(SqlError):
+    """The schema has a routine of this name and these argument types."""
+
+    sqlstate = "42723"
+
+
+INHERITANCE_HINT = "Create a table of its own, perhaps with LIKE, and a view with UNION ALL that reads them together."
+
+
+class InvalidTransactionTerminationError(SqlError):
+    """COMMIT or ROLLBACK in a routine that cannot end its transaction."""
+
+    sqlstate = "2D000"
+
+
+class TableInUseError(SqlError):
+    """A routine changes the structure of a table that a running statement of its session uses."""
+
+    sqlstate = "55006"
+
+
+class ExternalRoutineInvocationError(SqlError):
+    """A function of an extension has refused its arguments."""
+
+    sqlstate = "39000"
+
+
+class ExternalRoutineError(SqlError):
+    """A function has raised an exception, or its worker has ended."""
+
+    sqlstate = "38000"
+
+
+class InsufficientResourcesError(SqlError):
+    """No worker is free, or none can be started."""
+
+    sqlstate = "53000"
+
+
+class TriggeredChangeError(SqlError):
+    """A trigger or function has changed a row that its statement was about to change."""
+
+    sqlstate = "27000"
+
+
+class TriggerProtocolError(SqlError):
+    """A trigger's function was fired by an event that it is not made for."""
+
+    sqlstate = "39P01"

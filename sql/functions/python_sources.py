@@ -1,8 +1,7 @@
 """Makes what a worker needs of a routine's descriptor."""
 
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
-from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidFunctionDefinitionError
 from dsdb.sql.python.messages import Source
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE, VectorFunction, code_digest, registered
 from dsdb.sql.types.builtin.vectors import vector_type

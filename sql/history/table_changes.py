@@ -24,7 +24,8 @@ import trio
 from dsdb.sql.bind.queries.change_functions import with_change
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
-from dsdb.sql.ports.transactions import LeafStage, StageRunner, Transaction, VersionBatch
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import StageRunner, Transaction, VersionBatch
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.session.context.services import TransactionStart
 from dsdb.sql.table.table_rows import rows_of

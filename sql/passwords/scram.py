@@ -95,7 +95,7 @@ def verifier_of(password: str, salt: bytes, iterations: int = ITERATIONS) -> Ver
 class ServerExchange:
     """The node's side of one log-in.
 
-    nonce: random printable text; binding: hash of the node's certificate (`dsdb.tls.binding`), None if it cannot be bound.
+    nonce: random printable text; binding: hash of the node's certificate (`dsdb.tls.credentials`), None if it cannot be bound.
     """
 
     def __init__(self, verifier: Verifier, *, nonce: str, binding: bytes | None = None) -> None:

@@ -24,9 +24,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
-from dsdb.sql.ports.stage_reports import NO_REPORTS, StageReport
-from dsdb.sql.ports.table_scan import ColumnCall, TableScan
-from dsdb.sql.python.vector_functions import VectorFunction
+from dsdb.sql.ports.stages import NO_REPORTS, ExchangeStage, LeafStage, StageReport, TableScan
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span
@@ -36,68 +34,6 @@ T = TypeVar("T")
 
 KeyParts: TypeAlias = AsyncGenerator[Sequence[bytes], None]
 """Ascending keys, some thousands at a time.  The receiver closes it."""
-
-
-class SideTable(msgspec.Struct, frozen=True, array_like=True):
-    """A small table that is sent along with a stage: keys for a semi-join, or rows for a broadcast join.  data: an Arrow stream."""
-
-    name: str
-    data: bytes
-
-
-class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
-    """A stage that runs on the nodes that hold the rows: a scan, and one query in the engine's dialect over it."""
-
-    scan: TableScan
-    sql: str | None = None
-    """The query, which calls the scan `input`, as in `SELECT c1, sum(c2) FROM input WHERE c3 > 5 GROUP BY 1`; None: return the rows."""
-    is_rowwise: bool = True
-    """Whether the query gives the same rows if it runs on any portions of the input, so that its result can be streamed."""
-    is_partial: bool = False
-    """Whether the reader needs the results of all portions before it goes on, as of aggregates, so that larger portions are better."""
-    ordered: bool = False
-    """Whether batches come in key order."""
-    beside: tuple[SideTable, ...] = ()
-    """Small tables that the query also reads."""
-    functions: tuple[VectorFunction, ...] = ()
-    """The functions of plpyarrow that it calls."""
-    calls: tuple[ColumnCall, ...] = ()
-
-
-class PartitionOrder(msgspec.Struct, frozen=True, array_like=True):
-    """Partitions rows by ranges of a column's values, so that the partitions are in order.
-
-    values: a sample of the column, ascending, as an Arrow stream; the bounds of the partitions are taken from it at equal distances.
-    """
-
-    values: bytes
-    descending: bool
-    nulls_first: bool
-
-
-class PartitionedLeaf(NamedTuple):
-    """A leaf stage whose rows are partitioned by a column.  name: of the leaf in the query over the partitions; schema: of its rows."""
-
-    name: str
-    stage: LeafStage
-    column: str
-    schema: pa.Schema
-    keeps_null: bool = False
-    """Whether rows are kept whose column is NULL.  An inner join needs none of them."""
-    order: PartitionOrder | None = None
-    """Partition in order, as this says; None: partition by hash."""
-
-
-class ExchangeStage(NamedTuple):
-    """Leaf stages that are repartitioned alike, and one query in the engine's dialect that runs on each partition of them.
-
-    beside: small tables that the query reads in full for each partition.  If the leaves are partitioned in order, the results come in it
-    too.
-    """
-
-    leaves: tuple[PartitionedLeaf, ...]
-    sql: str
-    beside: tuple[SideTable, ...] = ()
 
 
 class RowWait(StrEnum):
@@ -328,7 +264,7 @@ class Transaction(Protocol):
 
     @property
     def has_waited_long(self) -> bool:
-        """Whether it has spent most of its patience on ranges or an oracle that did not answer."""
+        """Whether it has spent most of its time budget on ranges or an oracle that did not answer."""
 
     @property
     def has_flushed(self) -> bool:

@@ -17,7 +17,7 @@ import pyarrow.compute as pc
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.writes.leaves import Leaves
 from dsdb.sql.execute.writes.steps import CompiledWrite
-from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.column_changes import datum_rows

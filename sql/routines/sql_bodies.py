@@ -15,8 +15,7 @@ from dsdb.sql.bind.statements.bound_statement import result_columns
 from dsdb.sql.bind.statements.nested import NestedStatement, nested_statement
 from dsdb.sql.bind.stored.reading import body_statements
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
-from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidFunctionDefinitionError, SqlError
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.parse.parser import parse_statements

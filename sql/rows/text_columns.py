@@ -1,6 +1,6 @@
 """Parses a column of texts, as COPY gets them.
 
-texts ─┬ usual spellings ─▶ all at once (`usual_texts`) ──┬─▶ values
+texts ─┬ common spellings ─▶ fast path (`bulk_parsing`) ──┬─▶ values
        └ others ─▶ each distinct one by the type's parser ┘
 """
 
@@ -12,9 +12,9 @@ import pyarrow.compute as pc
 
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
+from dsdb.sql.types.bulk_parsing import parse_in_bulk
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.time_zone import TimeZone
-from dsdb.sql.types.usual_texts import parse_usual
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow, has_nul
 from dsdb.storage.errors import ValueRangeError
@@ -28,7 +28,7 @@ def parse_column(texts: pa.Array, type_: SqlType, zone: TimeZone, parse: Callabl
 
     zone: the one in which `parse` reads a TIMESTAMPTZ.
     """
-    usual = None if has_nul(texts) else parse_usual(texts, type_, zone)
+    usual = None if has_nul(texts) else parse_in_bulk(texts, type_, zone)
     if usual is not None and usual.null_count == texts.null_count:
         return usual
     others = (texts if usual is None else pc.if_else(usual.is_null(), texts, pa.scalar(None, texts.type))).dictionary_encode()

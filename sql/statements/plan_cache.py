@@ -18,7 +18,7 @@ from dsdb.sql.locks.lock_rows import Lock
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.state.result import Parameter, value_of_parameter
-from dsdb.sql.types.long_arrays import parse_long_array
+from dsdb.sql.types.bulk_parsing import parse_long_array
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.times.clock import ClockWordError, read_by_clock

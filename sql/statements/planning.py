@@ -40,11 +40,7 @@ from dsdb.sql.catalog.rights import acting_role
 from dsdb.sql.cursors.statements import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.ddl.planning import DdlCommand, plan_ddl, with_partition_changes
 from dsdb.sql.ddl.roles.statements import plan_role
-from dsdb.sql.errors import (
-    FeatureNotSupportedError,
-    IndeterminateTypeError,
-    UndefinedParameterError,
-)
+from dsdb.sql.errors import FeatureNotSupportedError, IndeterminateTypeError, UndefinedParameterError
 from dsdb.sql.execute.plans.copy_from import CopyPlan, UpsertPlan
 from dsdb.sql.execute.plans.import_parts import ImportPlan
 from dsdb.sql.execute.plans.query_plan import QueryPlan

@@ -20,7 +20,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.storage.encoding.array_bytes import lists_to_bytes
+from dsdb.storage.encoding.array_encoding import lists_to_bytes
 
 Hashes = npt.NDArray[np.uint64]
 

@@ -25,7 +25,7 @@ from dsdb.sql.catalog.key_types import check_key_type
 from dsdb.sql.catalog.row_layouts import layout_column, row_layout
 from dsdb.sql.catalog.stored.collation_versions import has_other_version, other_version_error
 from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError, ProgramLimitError, SqlError
-from dsdb.sql.ports.table_scan import ColumnBound, TableScan
+from dsdb.sql.ports.stages import ColumnBound, TableScan
 from dsdb.sql.resources.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
 from dsdb.sql.table.key_buckets import KeyBuckets
 from dsdb.sql.types.key_forms import key_form

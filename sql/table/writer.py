@@ -57,7 +57,7 @@ class WritingStatement(Protocol):
 
     @property
     def changed_keys(self) -> ChangedKeys:
-        """What it has changed about foreign keys."""
+        """Its changes that concern foreign keys."""
 
     @property
     def is_weak(self) -> bool:

@@ -3,8 +3,7 @@
 import re
 from typing import NamedTuple
 
-from dsdb.sql.errors import CharacterError, FeatureNotSupportedError
-from dsdb.sql.errors.values import UntranslatableCharacterError
+from dsdb.sql.errors import CharacterError, FeatureNotSupportedError, UntranslatableCharacterError
 
 ENCODINGS = {
     **dict.fromkeys(("utf8", "unicode", "sqlascii"), "utf-8"),

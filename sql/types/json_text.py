@@ -22,8 +22,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from dsdb.sql.errors import InvalidTextError, NumericOutOfRangeError, StatementTooComplexError
-from dsdb.sql.errors.values import UnsupportedEscapeError
+from dsdb.sql.errors import InvalidTextError, NumericOutOfRangeError, StatementTooComplexError, UnsupportedEscapeError
 
 _BLANKS = " \t\n\r"
 _DIGITS_MAX = 1_000

@@ -1,6 +1,6 @@
 """The Python expressions that encode and decode one datum of a stored column.  Codecs compile them into their functions.
 
-Not here: the bytes around them, in rows (`row_codec`) and arrays (`array_codec`).
+Not here: the bytes around them, in rows (`row_codec`) and arrays (`array_encoding`).
 """
 
 import decimal

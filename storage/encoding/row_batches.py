@@ -20,7 +20,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.storage.datum import CALENDAR_BOUNDS, INFINITIES, Datum, Kind
-from dsdb.storage.encoding.array_bytes import bytes_to_lists, lists_to_bytes
+from dsdb.storage.encoding.array_encoding import bytes_to_lists, lists_to_bytes
 from dsdb.storage.encoding.row_arrow import (
     PLAIN_SCALE_MAX,
     LayoutColumn,

@@ -14,7 +14,7 @@
     DATE | TIME, TIMESTAMP i32 | i64
     INTERVAL               i32 months, i32 days, i64 nanoseconds, as in Arrow
     UUID                   16 bytes
-    ARRAY                                                                see `array_bytes`
+    ARRAY                                                                see `array_encoding`
     ROW                                                                  see `composite_codec`
 
 Invariants:
@@ -37,7 +37,7 @@ import pyarrow as pa
 
 from dsdb.storage.datum import CALENDAR_BOUNDS, Datum, Kind
 from dsdb.storage.encoding import row_batches
-from dsdb.storage.encoding.array_codec import array_decoder, array_encoder
+from dsdb.storage.encoding.array_encoding import array_decoder, array_encoder
 from dsdb.storage.encoding.datum_terms import DECODER_SCOPE, ENCODER_SCOPE, fixed_terms, fixed_value, tail_term, tail_value
 from dsdb.storage.encoding.row_arrow import (
     LayoutColumn,

@@ -12,8 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from dsdb.cli.demo import command
-from dsdb.cli.demo.command import demo_command
-from dsdb.cli.demo.counting_writer import CountingWriter, WriterError
+from dsdb.cli.demo.command import CountingWriter, WriterError, demo_command
 
 PATIENCE_S = 240.0
 

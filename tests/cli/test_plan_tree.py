@@ -2,8 +2,7 @@
 
 import io
 
-from dsdb.cli.shell.plan_tree import bar, write_plan
-from dsdb.cli.shell.result_formats import write_table
+from dsdb.cli.shell.result_formats import bar, write_plan, write_table
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import TEXT
 

@@ -7,7 +7,7 @@ from unittest import mock
 from dsdb.cli.main import main as run
 from dsdb.flow import local_scan
 from dsdb.sql.plan.runs import distributed_joins
-from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.stages import TableScan
 
 _answers = itertools.cycle((False, True))
 

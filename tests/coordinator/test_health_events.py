@@ -1,6 +1,6 @@
 """The event log tells when nodes fall silent, return, join, or take no writes."""
 
-from dsdb.coordinator.health_events import HealthEvents
+from dsdb.coordinator.coordinator import HealthEvents
 from dsdb.coordinator.view import NodeState, StoreState, StoreView
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 

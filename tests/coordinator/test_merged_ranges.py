@@ -5,7 +5,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from dsdb.coordinator.merged_ranges import MergedRanges
+from dsdb.coordinator.store_reports import MergedRanges
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId
 from dsdb.raft.messages import ReplicaId

@@ -13,7 +13,7 @@ from dsdb.coordinator.groups.key_shapes import KeyShapes
 from dsdb.coordinator.load.cost_model import workload_of
 from dsdb.coordinator.load.families import cuts_by_size
 from dsdb.coordinator.load.layout import Layout, current_layout
-from dsdb.coordinator.load.spreading import Situation, Spread, _is_worthwhile, plan_spread, present_sites
+from dsdb.coordinator.load.spreading import Spread, SpreadInput, _is_worthwhile, plan_spread, present_sites
 from dsdb.coordinator.load.usage import NodeUsage, SampledTxn, UsageHistory
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.view import ClusterView, RangeView, StoreView
@@ -87,7 +87,7 @@ class World:
         costs[StoreId(1)] *= error
         loads = {store_id: costs[store_id] * len(stores) / sum(costs.values()) for store_id in stores}
         context = PlanContext(self.view, (), Settings())
-        given = Situation(context=context, layout=self.layout, limits=self.limits, txns=txns, loads=loads, oracle=StoreId(1), margin=0.05)
+        given = SpreadInput(context=context, layout=self.layout, limits=self.limits, txns=txns, loads=loads, oracle=StoreId(1), margin=0.05)
         return finished(plan_spread(given))
 
 

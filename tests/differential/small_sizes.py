@@ -25,7 +25,7 @@ from dsdb.sql.execute.engine_queries import local_semi_joins
 from dsdb.sql.execute.operators import bulk_limits, scans
 from dsdb.sql.plan.engine.select import BroadcastPlans, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
-from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.stages import TableScan
 from dsdb.storage.columnar.format import chunk
 from dsdb.storage.columnar.nearest import search
 from dsdb.storage.columnar.scans import merge

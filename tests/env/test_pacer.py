@@ -12,7 +12,7 @@ from dsdb.env import thread_pauses
 from dsdb.env.beats import BEAT_S
 from dsdb.env.disk import DiskThread, InlineDisk
 from dsdb.env.pacer import ANY_HOLDER, FREE_S, SHARE_FIRST, SHARE_MIN, VALID_S, ForegroundReport, Pacer
-from dsdb.node.foreground import PERIOD_BEATS, SLOW_MIN_S, SLOW_TIMES, UsualLatency
+from dsdb.node.foreground import PERIOD_BEATS, SLOW_MIN_S, SLOW_TIMES, BaselineLatency
 from tests.sim.simulated_time import run_in_simulated_time
 
 STEP_S = 0.002
@@ -138,7 +138,7 @@ def test_a_worker_thread_pauses_within_its_step_and_the_event_loop_never(monkeyp
 
 
 def test_the_limit_of_slow_statements_follows_the_calm_seconds() -> None:
-    usual = UsualLatency()
+    usual = BaselineLatency()
     assert usual.slow_s == SLOW_MIN_S
     for seconds, tail_s in ((10, 0.03), (60, 0.5)):
         for _ in range(seconds * PERIOD_BEATS):

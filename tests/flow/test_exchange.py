@@ -13,7 +13,7 @@ from dsdb.env import SystemClock
 from dsdb.flow.exchange import Cut, ExchangeBuffers, PartRequest, partition_rows, partitioner
 from dsdb.kv.errors import KvError
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
-from dsdb.sql.ports.transactions import PartitionOrder
+from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.statistics.table import serialize_table
 
 VALUES = {

@@ -8,12 +8,11 @@ import pytest
 import trio
 
 from dsdb.flow.fragment import FragmentOutput, FragmentRequest, FragmentRunner
-from dsdb.flow.older_nodes import RemoteScanner
+from dsdb.flow.gather import RemoteScanner
 from dsdb.flow.scanning import BATCH_BYTES, Piece
 from dsdb.kv.ids import RangeId
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
-from dsdb.sql.ports.table_scan import TableScan
-from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
 from dsdb.storage.keys import Span

@@ -12,7 +12,7 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.node.embedded import open_embedded
-from dsdb.node.trusted_code import FILE_NAME
+from dsdb.node.python_workers import FILE_NAME
 
 PLAIN = "CREATE OR REPLACE FUNCTION plain(n int) RETURNS int LANGUAGE plpython3u AS 'return n + 1'"
 ARRAYS = "CREATE OR REPLACE FUNCTION arrays(n int) RETURNS int LANGUAGE plpyarrow IMMUTABLE AS 'return n'"

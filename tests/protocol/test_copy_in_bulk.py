@@ -23,11 +23,11 @@ from dsdb.sql.execute.writes import column_casts
 from dsdb.sql.execute.writes.column_casts import ColumnConverter
 from dsdb.sql.parse.transfer.copy_command import CopyFormat, parse_format
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
+from dsdb.sql.types.bulk_parsing import has_bulk_parser, parse_in_bulk
 from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.times.time_zone import UTC
-from dsdb.sql.types.usual_texts import has_usual_texts, parse_usual
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.errors import ValueRangeError
@@ -108,8 +108,8 @@ def test_columns_of_texts_are_parsed_as_single_texts_are(seed: int, monkeypatch:
 
     chance = random.Random(seed)
     for type_, examples in EXAMPLES.items():
-        parsed = [parse_usual(pa.array([text]), type_, UTC) for text in examples]
-        assert any(found is not None and not found.null_count for found in parsed) == has_usual_texts(type_)
+        parsed = [parse_in_bulk(pa.array([text]), type_, UTC) for text in examples]
+        assert any(found is not None and not found.null_count for found in parsed) == has_bulk_parser(type_)
         for _ in range(200 if seed else 8):
             texts = [None if chance.random() < 0.2 else varied(chance.choice(examples), chance) for _ in range(chance.randint(1, 4))]
             zone = chance.choice(("UTC", "Europe/Berlin", "Asia/Kolkata"))

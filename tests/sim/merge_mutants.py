@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from dsdb.coordinator.merging import RangeMerges
+from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.kv.errors import KvError
 from dsdb.kv.merge_requests import MergeStep
 from dsdb.store import store

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from dsdb.coordinator import merger
-from dsdb.coordinator.merging import RangeMerges
+from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.store.range_changes.merge import CONTENTS_BYTES_MAX
 from dsdb.store.reports.cold_ranges import ColdRange, ColdRanges

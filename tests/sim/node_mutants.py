@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from dsdb.kv.errors import Gone
 from dsdb.kv.intent_requests import QueryIntentsReply, QueryIntentsRequest, ResolveItem, StageRequest
 from dsdb.node import parts
-from dsdb.node.timestamps import SystemRange
+from dsdb.node.store_ports import SystemRange
 from dsdb.oracle import OracleClient
 from dsdb.raft.node import RaftNode
 from dsdb.raft.ready import Role

@@ -30,7 +30,7 @@ from dsdb.store.load import key_sample
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.store.reports import range_load
 from dsdb.txn.parallel_commit import ParallelCommit
-from dsdb.txn.sender import PATIENCE_S
+from dsdb.txn.sender import BUDGET_S
 from tests.sim.protocol_clients import LIST_KEYS, LISTS, RANGES
 from tests.sim.rare_events import Hooks
 
@@ -225,7 +225,7 @@ class Aims:
                 await trio.sleep(0.1)
         if chosen:
             self._events["rare: block kept back until its gateway gave up"] += 1
-            await trio.sleep(PATIENCE_S + 1.0)
+            await trio.sleep(BUDGET_S + 1.0)
         self._network.keeps_back = None
         self._network.release()
 

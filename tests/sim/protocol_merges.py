@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from dsdb.coordinator.merging import RangeMerges
+from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId

@@ -15,14 +15,14 @@ import msgspec
 import trio
 
 from dsdb.coordinator import MetaWriter
-from dsdb.coordinator.merging import RangeMerges
+from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.coordinator.splitter import Splitter
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import FIRST_TABLE_RANGE, SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.kv.requests import CollectGarbageRequest
 from dsdb.node import parts
-from dsdb.node.timestamps import DeferredTimestamps, SystemRange
+from dsdb.node.store_ports import DeferredTimestamps, SystemRange
 from dsdb.oracle import ISSUE, Issuer, IssueReply, IssueRequest, OracleClient
 from dsdb.raft.messages import HardState, Membership, ReplicaId
 from dsdb.ranges import CHANGES_CALL, KV_CALL, Router

@@ -36,13 +36,13 @@ from dsdb.sql.ports.cluster import (
 from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
     DeadlineExceededError,
     Isolation,
     KeyExistsError,
-    LeafStage,
     LockStrength,
     RowLockedError,
     RowWait,

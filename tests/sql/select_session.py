@@ -28,8 +28,7 @@ from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.explain.stages import explain_stages, text_lines
 from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.runs.strategy import choose_strategy
-from dsdb.sql.ports.table_scan import TableScan
-from dsdb.sql.ports.transactions import ExchangeStage, LeafStage
+from dsdb.sql.ports.stages import ExchangeStage, LeafStage, TableScan
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row, primary_key, rows_of
 from dsdb.sql.types.sql_type import (

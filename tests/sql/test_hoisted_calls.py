@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from dsdb.sql.plan.runs import distributed_joins
-from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 

@@ -16,7 +16,7 @@ from dsdb.sql.plan.runs import long_lists
 from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.types.long_arrays import parse_long_array
+from dsdb.sql.types.bulk_parsing import parse_long_array
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 from dsdb.sql.types.text_format import parse_text

@@ -15,8 +15,8 @@ import trio
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
+from dsdb.cli.shell.runner import fill_in
 from dsdb.cli.shell.statement_text import StatementSplitter
-from dsdb.cli.shell.variables import fill_in
 from dsdb.driver.copying import read_copy
 from dsdb.driver.parameters.names import with_numbers
 from dsdb.driver.statement_text import first_word, is_pipelined, is_read_only

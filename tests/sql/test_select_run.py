@@ -16,7 +16,8 @@ from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.runs import strategy
 from dsdb.sql.plan.runs.distributed_joins import with_hash_join
-from dsdb.sql.ports.transactions import ExchangeBrokenError, LeafStage, RangeUnavailableError
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import ExchangeBrokenError, RangeUnavailableError
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.types.sql_type import INT
 from tests.sql.select_session import NOW, SelectSession

@@ -21,7 +21,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.plan.engine.partial import Partitioning
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, strategy
-from dsdb.sql.ports.transactions import PartitionOrder
+from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.statistics.table import serialize_table
 from dsdb.sql.types import sql_type
 from dsdb.sql.types.text_format import parse_text

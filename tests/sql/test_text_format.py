@@ -10,6 +10,7 @@ from dsdb.sql.errors import (
     CharacterError,
     DatetimeOverflowError,
     FeatureNotSupportedError,
+    IntervalOverflowError,
     InvalidDatetimeError,
     InvalidParameterError,
     InvalidTextError,
@@ -17,7 +18,6 @@ from dsdb.sql.errors import (
     SqlError,
     StringTruncationError,
 )
-from dsdb.sql.errors.values import IntervalOverflowError
 from dsdb.sql.types.builtin.floats import round_real
 from dsdb.sql.types.sql_type import (
     BIGINT,

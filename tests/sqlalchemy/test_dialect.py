@@ -17,7 +17,7 @@ from sqlalchemy import orm
 
 import dsdb
 from dsdb.sqlalchemy import run
-from dsdb.sqlalchemy.targets import target_of
+from dsdb.sqlalchemy.dialect import target_of
 
 
 class Base(orm.DeclarativeBase):

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdb.storage.columnar.format.chunk import Patch
-from dsdb.storage.columnar.scans.overlaid_column import overlaid
+from dsdb.storage.columnar.scans.merge import overlaid
 
 MADE: dict[pa.DataType, Callable[[int], object]] = {
     pa.int16(): int,

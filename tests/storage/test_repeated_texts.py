@@ -6,10 +6,9 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from dsdb.storage.columnar.format import chunk, repeated_texts
-from dsdb.storage.columnar.format.chunk import Chunk, Patch, encode_chunk
+from dsdb.storage.columnar.format import chunk
+from dsdb.storage.columnar.format.chunk import ROWS_MIN, VALUES_MAX, Chunk, Patch, encode_chunk
 from dsdb.storage.columnar.format.pages import Page, sealed
-from dsdb.storage.columnar.format.repeated_texts import ROWS_MIN, VALUES_MAX
 
 WORDS = ("", "A", "N", "RAIL", "REG AIR", "übergroß", "DELIVER IN PERSON", "zz", "one more", "and more")
 
@@ -41,15 +40,15 @@ def test_texts_round_trip_with_and_without_patches(words: tuple[str, ...], rows:
 
 
 def test_blocks_with_the_same_texts_share_a_table(monkeypatch: pytest.MonkeyPatch) -> None:
-    repeated_texts._table.cache_clear()
+    chunk._table.cache_clear()
     for seed in range(10):
         words = list(WORDS[3:8])
         random.Random(seed).shuffle(words)
         Chunk(encode_chunk(pa.array(words * 400)), pa.string()).array()
-    assert repeated_texts._table.cache_info().currsize == 1
+    assert chunk._table.cache_info().currsize == 1
     # Chunks that list their texts in another order are decoded one by one.
     monkeypatch.setattr(chunk, "VALUES_MAX", 0)
     stored = encode_chunk(pa.array(["b", "aa"] * 1_000))
     monkeypatch.undo()
     assert Chunk(stored, pa.string()).array().to_pylist() == ["b", "aa"] * 1_000
-    assert repeated_texts._table.cache_info().currsize == 1
+    assert chunk._table.cache_info().currsize == 1

@@ -15,10 +15,9 @@ from cryptography.x509.oid import NameOID
 
 from dsdb.cli.cert import cert_command
 from dsdb.tls.authority import Authority, Validity
-from dsdb.tls.binding import certificate_hash
 from dsdb.tls.channel import TlsChannel
 from dsdb.tls.contexts import client_context, password_context, server_context
-from dsdb.tls.credentials import NodeCredentials
+from dsdb.tls.credentials import NodeCredentials, certificate_hash
 from dsdb.tls.errors import CertificateError, HandshakeError
 from dsdb.tls.files import KeyPair, client_files, node_files
 from dsdb.tls.identity import Identity, read_identity

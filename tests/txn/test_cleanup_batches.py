@@ -5,7 +5,7 @@ import trio
 from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import EndTxnRequest
-from dsdb.txn.cleanup.cleanup_batches import CREDIT_MAX, WINDOW_S, CleanupBatches
+from dsdb.txn.cleanup.after_commit import CREDIT_MAX, WINDOW_S, CleanupBatches
 from tests.txn.directed import MESSAGE_S, A, D, World, run
 
 

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from bench.scale_out.counts import REQUESTS, kinds_of
-from dsdb.coordinator.merging import RangeMerges
+from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.kv.lock_requests import PASSED_KEYS_MAX
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, LockStrength, RowLockedError, RowWait

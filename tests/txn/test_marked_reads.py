@@ -9,8 +9,8 @@ import pytest
 import dsdb
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import ScanRequest, SplitRequest
-from dsdb.sql.ports.table_scan import TableScan
-from dsdb.sql.ports.transactions import LeafStage, SpanScan, TransactionRetryError
+from dsdb.sql.ports.stages import LeafStage, TableScan
+from dsdb.sql.ports.transactions import SpanScan, TransactionRetryError
 from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.versions import own_write
 from dsdb.txn import KvTransaction

@@ -6,7 +6,7 @@
 
 Invariants:
 - It never reads a connection of a client or a node.  A member gets the socket itself, so TLS ends there and no byte is copied.
-- The HTTP port answers from the start to the end: process 1 while it takes connections, otherwise the supervisor (`probes`).
+- The HTTP port answers from the start to the end: process 1 while it takes connections, otherwise the supervisor (`probe_answers`).
 - A connection of the shared port goes to the member with the fewest.  During a restart, new connections wait in the port's queue.
 - No member closes its store before all have ended their sessions.
 - Members are not restarted if they failed to start, keep their data in memory, or crash again and again.  The machine then ends.
@@ -16,6 +16,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import partial
+from pathlib import Path
 from typing import NoReturn
 
 import msgspec
@@ -25,11 +26,12 @@ from dsdb.cli.deployment.node_log import tell
 from dsdb.cli.machine import layout
 from dsdb.cli.machine.member_process import MemberProcess
 from dsdb.cli.machine.messages import ALL_DRAINED, OWN_CONNECTION, SHARED_CONNECTION, ProcessSettings, Serves
-from dsdb.cli.machine.probes import probe_answers
 from dsdb.env import Address, TcpNetwork
 from dsdb.env.network import TcpListener, TcpStream
 from dsdb.node.node_config import StartError
 from dsdb.node.store_directory import full_disk_at_start, has_engine, store_of
+from dsdb.tls.credentials import NodeCredentials
+from dsdb.tls.errors import CertificateError
 
 CRASHES_MAX, CRASHES_S = 3, 300.0
 """The machine restarts after at most so many crashes within so many seconds."""
@@ -290,3 +292,22 @@ async def _accept(listener: TcpListener) -> TcpStream:
             return await listener.accept()
         except OSError:
             await trio.sleep(ACCEPT_PAUSE_S)  # out of file descriptors; open connections go on
+
+
+def probe_answers(certs_dir: Path | None, why_unready: Callable[[], str]) -> Callable[[TcpStream], Awaitable[None]]:
+    """Return a function that serves a connection and closes it.  why_unready: may be called from a thread.  Raises StartError.
+
+    Invariants:
+    - A connection ends after one request, so that the client's next one reaches process 1 once that runs.
+    """
+    # Only now, because nodes without an HTTP port start faster without them.
+    from dsdb.node.http.application import HttpApplication
+    from dsdb.node.http.metrics import NodeMetrics, unavailable
+    from dsdb.node.http.server import HttpConnections
+
+    try:
+        credentials = None if certs_dir is None else NodeCredentials(certs_dir)
+    except CertificateError as error:
+        raise StartError(f"{error}.") from error
+    application = HttpApplication(lambda: unavailable(why_unready()), NodeMetrics(dict))
+    return HttpConnections(application, credentials, keeps_alive=False).serve

@@ -4,7 +4,7 @@
 
 Invariants:
 - A comparison of rows counts only for the outlines that were read before it began.  The switch checks these again in its pause.
-- Asking changes no row, role or definition, and needs no lock on the migration.
+- OperatorSession changes no row, role or definition, and needs no lock on the migration.
 
 Not here: how nodes correct and expire the stored answer (`dsdb.sql.catalog.jobs.migrations`).
 """

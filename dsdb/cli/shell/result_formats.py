@@ -8,16 +8,18 @@ import csv
 import io
 import itertools
 import json
+import os
 import re
+import shlex
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
-from typing import IO, TYPE_CHECKING, Any, Protocol
+import signal
+import subprocess
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import IO, TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import msgspec
 
-from dsdb.cli.shell.pager import pager_command, write_paged
-from dsdb.cli.shell.plan_tree import PLAN_COLUMN, write_plan
-from dsdb.cli.shell.short_view import GAP, LAST_ROWS, SHORT_ROWS_MAX, shorten, with_gaps
 from dsdb.files.writing import json_value
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import TEXT
@@ -36,6 +38,22 @@ FOLDED_ROWS_MAX = 100
 _MARKUP = re.compile(r"[\\|<>*`~\[\]$]|&(?=#?\w+;)|(?<![^\W_])_|_(?![^\W_])")
 """Characters that Markdown could take for markup or HTML.  An underscore within a word is none."""
 _LINE_END = re.compile(r"\r\n?|\n")
+
+FIRST_ROWS = 20
+LAST_ROWS = 10
+SHORT_ROWS_MAX = FIRST_ROWS + LAST_ROWS
+CELL_CHARS_MAX = 40
+GAP = "…"
+
+PLAN_COLUMN = "QUERY PLAN"
+BAR_CELLS = 12
+_NODE_TIME = re.compile(r"\(actual time=[\d.]+\.\.(\d+\.\d+) rows=\d+ loops=(\d+)\)$")
+_STAGE_TIME = re.compile(r"^ +(?:actual|node \d+): .*?\bin (\d+\.\d+) ms")
+_EIGHTHS = " ▏▎▍▌▋▊▉"
+
+USUAL = "less"
+LESS_OPTIONS = "FRSX"
+"""For `less`: end at once if all fits, pass colours on, do not fold lines, and leave the screen as it is."""
 
 
 class Chunks(Protocol):
@@ -322,3 +340,130 @@ def _write_rich(columns: Sequence[Column], rows: Sequence[Sequence[str]], out: I
     for row in rows:
         table.add_row(*(Text(cell) for cell in row))
     Console(file=out).print(table)
+
+
+class ShortView(NamedTuple):
+    """The rows to show, of which `rows_left_out` are missing before the last `LAST_ROWS`, and the columns to show, by number.
+
+     id | name  | …  | total
+    ----+-------+----+-------
+      1 | ada   | …  |  3.50
+      … | …     | …  |     …
+     99 | grace | …  |  1.25
+    (99 rows, 95 of them and 7 columns not shown)
+    """
+
+    rows: list[list[str]]
+    rows_total: int
+    rows_left_out: int
+    columns: list[int]
+
+
+def shorten(names: Sequence[str], rows: Iterator[list[str]], width: int) -> ShortView:
+    """Read all rows, and keep those that are shown."""
+    first = [list(map(_cut, row)) for row in itertools.islice(rows, FIRST_ROWS)]
+    last: deque[list[str]] = deque(maxlen=LAST_ROWS)
+    total = len(first)
+    for row in rows:
+        total += 1
+        last.append(row)
+    shown = first + [list(map(_cut, row)) for row in last]
+    return ShortView(shown, total, total - len(shown), _fitting(names, shown, width))
+
+
+def _cut(text: str) -> str:
+    text = text.replace("\n", "⏎")
+    return text if len(text) <= CELL_CHARS_MAX else text[: CELL_CHARS_MAX - 1] + GAP
+
+
+def _fitting(names: Sequence[str], rows: list[list[str]], width: int) -> list[int]:
+    """Choose columns from both ends, as results often end with what their user computed."""
+    widths = [max([len(name), *(len(row[at]) for row in rows)]) + 3 for at, name in enumerate(names)]
+    if sum(widths) <= width or len(widths) <= 2:
+        return list(range(len(widths)))
+    left, right, free = 0, len(widths), width - len(GAP) - 3
+    while left < right:
+        at = left if left <= len(widths) - right else right - 1
+        free -= widths[at]
+        if free < 0 and at:
+            break
+        left, right = (left + 1, right) if at == left else (left, right - 1)
+    return [*range(left), *range(right, len(widths))]
+
+
+def with_gaps(shortened: ShortView, columns: int, cells: Sequence[Any], gap: Any) -> list[Any]:
+    """Return the shown items of a row or of the columns, with `gap` where columns are missing."""
+    found = [cells[at] for at in shortened.columns]
+    if len(found) < columns:
+        found.insert(next((n for n, at in enumerate(shortened.columns) if n != at), len(found)), gap)
+    return found
+
+
+def write_plan(lines: Sequence[str], out: IO[str]) -> None:
+    """Write the lines of EXPLAIN.
+
+    Sort (actual time=20.100..21.000 rows=9 loops=1) ████████████
+      Sort Key: age
+      ->  Seq Scan on users (actual time=0.210..12.000 rows=9 loops=1) ██████▊
+
+    A bar's length is the part of the longest time; what takes half of it or more is red.
+    """
+    from rich.console import Console
+    from rich.text import Text
+
+    console, longest = Console(file=out), max(map(_milliseconds, lines), default=0.0)
+    for number, line in enumerate(lines):
+        is_node = number == 0 or line.lstrip().startswith("->")
+        text = Text(line, style="bold" if is_node else "cyan" if line.lstrip().startswith("SELECT ") else "")
+        if spent := _milliseconds(line):
+            text.append(f" {bar(spent / longest)}", style="red" if spent * 2 >= longest else "green")
+        console.print(text, soft_wrap=True)
+
+
+def bar(share: float) -> str:
+    """Draw a share from 0 to 1 as a bar, of an eighth of a cell at least."""
+    eighths = max(round(share * BAR_CELLS * 8), 1)
+    return "█" * (eighths // 8) + _EIGHTHS[eighths % 8].strip()
+
+
+def _milliseconds(line: str) -> float:
+    """Return the time of a node in all its runs, or that of a stage."""
+    if found := _NODE_TIME.search(line):
+        return float(found[1]) * int(found[2])
+    return float(found[1]) if (found := _STAGE_TIME.search(line)) else 0.0
+
+
+def pager_command() -> list[str]:
+    """Return the pager's command line, empty if there is none."""
+    for name in ("DSDB_PAGER", "PAGER"):
+        if name in os.environ:
+            return shlex.split(os.environ[name])
+    return [USUAL] if shutil.which(USUAL) else []
+
+
+def write_paged(command: list[str], write: Callable[[IO[str]], int]) -> int:
+    """Have something written to a pager, and wait until its user leaves it; give what `write` gives, -1 if the user left before its end.
+
+    Raises OSError if the pager does not start.
+    """
+    pager = subprocess.Popen(command, stdin=subprocess.PIPE, text=True, env={"LESS": LESS_OPTIONS, **os.environ})
+    assert pager.stdin is not None
+    # While the pager runs, only it reacts to Ctrl-C.
+    before = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        written = write(pager.stdin)
+        pager.stdin.close()
+    except BrokenPipeError:
+        written = -1
+    finally:
+        _close_quietly(pager.stdin)
+        pager.wait()
+        signal.signal(signal.SIGINT, before)
+    return written
+
+
+def _close_quietly(stream: IO[str]) -> None:
+    try:
+        stream.close()
+    except BrokenPipeError:
+        pass  # the user left the pager, so the rest of the output is dropped

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import re
 import signal
 import sys
 import tempfile
@@ -17,7 +18,6 @@ from dsdb.cli.password_prompt import connect
 from dsdb.cli.shell.result_formats import BINARY_WRITERS, TEXT_WRITERS, FormatError, TableView, write_expanded, write_table
 from dsdb.cli.shell.script_text import ScriptLines
 from dsdb.cli.shell.statement_text import BackslashCommand, QuitShell, StatementSplitter, describe_error, is_farewell
-from dsdb.cli.shell.variables import fill_in
 from dsdb.driver.connection import Connection
 from dsdb.driver.copying import is_copy, read_copy, run_copy
 from dsdb.driver.results import Inline, Streamed
@@ -25,9 +25,13 @@ from dsdb.driver.target import Target
 from dsdb.errors import Error
 from dsdb.protocol.datums import row_datums
 from dsdb.protocol.messages import Column
+from dsdb.sql.text.scanner import MASKED_STRING, substituted, written
 
 if TYPE_CHECKING:
     import pyarrow as pa
+
+_USE = re.compile(rf"""::|:(?:[A-Za-z_]\w*|{MASKED_STRING}|"#+")""")
+"""In a masked text: a cast, which stays as it is, or the use of a variable."""
 
 
 class ResultChunks:
@@ -317,3 +321,17 @@ class Shell:
 def standard_streams() -> tuple[IO[str], IO[str]]:
     """Return standard output and error as they are now: tests replace them."""
     return sys.stdout, sys.stderr
+
+
+def fill_in(sql: str, variables: dict[str, str]) -> str:
+    """Replace the variables in a statement by their values.  What looks like an unknown variable stays, as in psql."""
+    if not variables or ":" not in sql:
+        return sql
+
+    def value(found: re.Match[str]) -> str | None:
+        name = written(sql, found)[1:]
+        quote = name[0] if name[0] in "'\"" else ""
+        text = variables.get(name[1:-1] if quote else name)
+        return quote + text.replace(quote, quote * 2) + quote if quote and text is not None else text
+
+    return substituted(_USE, sql, value)

@@ -7,5 +7,4 @@ families.py     which indexes have the same tenants, and the splits that keep th
 cuts.py         the ways to cut a load into pieces
 cost_model.py   what the sampled transactions cost each node in a layout
 spreading.py    the choice among cuts, and of a site for each group
-    range_notes.py  what SHOW RANGES says about load
 """

@@ -12,6 +12,7 @@ Invariants:
 
 import logging
 import math
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import TypeVar
 
@@ -20,11 +21,10 @@ import trio
 from dsdb.coordinator.events import EventSink
 from dsdb.coordinator.groups.grouping import Steps
 from dsdb.coordinator.groups.key_shapes import KeyShapes
-from dsdb.coordinator.load.cost_model import workload_of
-from dsdb.coordinator.load.families import bounds_of_groups, cuts_by_size, find_used_indexes
+from dsdb.coordinator.load.cost_model import Workload, workload_of
+from dsdb.coordinator.load.families import UsedIndexes, bounds_of_groups, cuts_by_size, find_used_indexes
 from dsdb.coordinator.load.layout import Layout, current_layout
-from dsdb.coordinator.load.range_notes import cpu_percents, obstacles
-from dsdb.coordinator.load.spreading import SPLITS_MAX, Situation, Spread, heavy_groups, plan_spread
+from dsdb.coordinator.load.spreading import SPLITS_MAX, Spread, SpreadInput, heavy_groups, plan_spread, present_sites
 from dsdb.coordinator.load.usage import KEYS_MAX, NodeLoad, SampledTxn, is_one_session
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.store_reports import ReportCollector
@@ -77,6 +77,9 @@ REST_PER_ITEM_S = 0.0005
 """Least time between two groupings, for each range and table.  It keeps them below about 2 % of the time."""
 TURN_S = 0.01
 """Computations let the event loop run after this long."""
+
+HOT_PART = 0.7
+"""A row or tenant with this part of a group's accesses is named as the reason."""
 
 
 class LoadBalancer:
@@ -297,7 +300,7 @@ class LoadBalancer:
             return
         least_s = min(TXNS_LEAST * len(loads) / sum(txn.per_s for txn in txns), MEASURE_MAX_S)
         self._measure_s = max(SETTLE_S, least_s)
-        situation = Situation(
+        situation = SpreadInput(
             context=PlanContext(self._view, (), Settings()),
             layout=layout,
             limits=self.limits,
@@ -374,3 +377,42 @@ def _shares(loads: Mapping[StoreId, NodeLoad]) -> dict[StoreId, float]:
     """Return each store's processor time as a part of the mean."""
     mean = sum(load.used for load in loads.values()) / len(loads)
     return {store_id: load.used / mean if mean else 1.0 for store_id, load in loads.items()}
+
+
+def cpu_percents(workload: Workload, layout: Layout, loads: Mapping[StoreId, NodeLoad]) -> dict[RangeId, float]:
+    """Estimate how much of a core each range in use takes: its leaseholder's processor time, divided by the costs of the model."""
+    costs = workload.costs(present_sites(workload, layout), StoreId(0))
+    found = {}
+    for at, cost in workload.by_span.items():
+        holder = layout.ranges[at].leaseholder
+        if holder is not None and holder in loads and loads[holder].seconds:
+            found[layout.ranges[at].desc.range_id] = round(100 * loads[holder].used * cost / max(costs[holder], cost), 1)
+    return found
+
+
+def obstacles(groups: Collection[int], txns: Sequence[SampledTxn], layout: Layout, used: UsedIndexes) -> Steps[dict[int, str]]:
+    """Say for some groups what about their keys prevents a cut, if anything does."""
+    accesses: Counter[int] = Counter()
+    keys: defaultdict[tuple[int, bool], list[bytes]] = defaultdict(list)
+    for txn in txns:
+        for access in txn.accesses:
+            places = [(layout.group_of(key), key) for key in access.keys if key in used.keys]
+            accesses.update(dict.fromkeys([group for group, _ in places], 1))
+            for group, key in places:
+                keys[group, txn.is_recent].append(key)
+        yield
+    found = {}
+    for group in groups:
+        old, new = keys[group, False], keys[group, True]
+        if not old or not new:
+            continue
+        tenants = Counter([used.keys[key][1] for key in old + new if used.keys[key][0] in layout.grouping.families])
+        last_old = {used.keys[key][0]: key for key in sorted(old)}
+        if max(Counter(old + new).values()) >= HOT_PART * accesses[group]:
+            found[group] = "its load is on one row"
+        elif max(tenants.values(), default=0) >= HOT_PART * len(old + new):
+            found[group] = "its load is on one tenant"
+        elif sum([key > last_old.get(used.keys[key][0], key) for key in new]) >= HOT_PART * len(new):
+            found[group] = "its load is on the newest keys"
+        yield
+    return found

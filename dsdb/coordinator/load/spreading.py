@@ -64,7 +64,7 @@ EVEN = 1.06
 """Later ways to cut are not tried once a plan leaves the busiest node with at most this part of the mean."""
 
 
-class Situation(msgspec.Struct, frozen=True, kw_only=True):
+class SpreadInput(msgspec.Struct, frozen=True, kw_only=True):
     """What a plan starts from.  loads: processor time of the stores that take load; margin: least gain; both as parts of the mean."""
 
     context: PlanContext
@@ -103,7 +103,7 @@ def present_sites(workload: Workload, layout: Layout) -> dict[int, Site]:
     return {group: site_of(layout.head(group)) or Site(StoreId(0), ()) for group in workload.by_group}
 
 
-def plan_spread(situation: Situation) -> Steps[Spread | None]:
+def plan_spread(situation: SpreadInput) -> Steps[Spread | None]:
     """Return the best plan; None if none gains enough."""
     layout = situation.layout
     workload = yield from workload_of(situation.txns, layout)
@@ -124,18 +124,18 @@ def plan_spread(situation: Situation) -> Steps[Spread | None]:
     return best
 
 
-def _better(best: Spread | None, plan: Spread | None, situation: Situation) -> Spread | None:
+def _better(best: Spread | None, plan: Spread | None, situation: SpreadInput) -> Spread | None:
     if plan is None or not _is_worthwhile(situation.loads, plan.loads, situation.margin):
         return best
     return plan if best is None or plan.strain * LATER_WAY < best.strain else best
 
 
-def _is_allowed(situation: Situation, cut: Cut) -> bool:
+def _is_allowed(situation: SpreadInput, cut: Cut) -> bool:
     layout = situation.layout
     return not all(map(layout.is_bound, cut.keys)) and not any(situation.limits.at(key).has_own_load_limits for key in cut.keys)
 
 
-def _plan_with(situation: Situation, forecast: "_Forecast", way: str, cuts: list[Cut]) -> Steps[Spread | None]:
+def _plan_with(situation: SpreadInput, forecast: "_Forecast", way: str, cuts: list[Cut]) -> Steps[Spread | None]:
     """Find sites after some cuts.  Drop the cuts whose sides get the same leaseholder, and go on from there."""
     search: _Search | None = None
     while cuts and len(keys := _keys_of(cuts)) <= SPLITS_MAX:
@@ -208,7 +208,7 @@ class _Forecast:
     than the model says would seem lighter on any other store, and would be passed around for ever.
     """
 
-    def __init__(self, situation: Situation, workload: Workload) -> None:
+    def __init__(self, situation: SpreadInput, workload: Workload) -> None:
         self.measured = situation.loads
         sites = present_sites(workload, situation.layout)
         is_hot = _contended_per_s(situation.txns) >= HOT_PART * workload.per_s
@@ -248,7 +248,7 @@ class _Forecast:
 class _Search:
     """Finds sites for the groups of a layout, by moving one lease or replica at a time while the strain falls."""
 
-    def __init__(self, situation: Situation, forecast: _Forecast, layout: Layout, work: Workload, finer: "_Search | None" = None) -> None:
+    def __init__(self, situation: SpreadInput, forecast: _Forecast, layout: Layout, work: Workload, finer: "_Search | None" = None) -> None:
         """finer: a search with more cuts, from whose result this one starts."""
         self._context, self._forecast, self._layout, self._workload = situation.context, forecast, layout, work
         self._oracle = situation.oracle
@@ -281,7 +281,7 @@ class _Search:
     def run(self, *, with_followers: bool = True, keeps_leases: bool = False) -> Steps[None]:
         """Improve the sites."""
         self._costs = self._workload.costs(self.sites, self._oracle, with_followers=with_followers)
-        # Where little is amiss, light groups go first.  A heavy one would overshoot, and no further single move would mend that.
+        # If the imbalance is small, light groups go first.  A heavy one would overshoot, and no single move would correct that.
         groups = self.heavy if max(self._forecast.measured.values()) > LOPSIDED else self.heavy[::-1]
         for _ in range(PASSES_MAX):
             before = dict(self.sites)

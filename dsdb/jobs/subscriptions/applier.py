@@ -153,13 +153,13 @@ class Applier:
                 elif txn.items:
                     self._waiting.append(txn)
                     self._waiting_bytes += txn.size
-            case pgoutput.FromElsewhere() if txn is not None:
+            case pgoutput.OriginMessage() if txn is not None:
                 txn.is_wanted = txn.is_wanted and self._target.subscription.takes_any_origin
             case pgoutput.Keepalive():
                 self.received_lsn = max(self.received_lsn, message.lsn if txn is None else 0)
             case pgoutput.Relation():
                 self._relations.describe(message, () if self._computed is None else await self._computed(message))
-            case pgoutput.Change() | pgoutput.Truncate() | pgoutput.Begin() | pgoutput.Commit() | pgoutput.FromElsewhere():
+            case pgoutput.Change() | pgoutput.Truncate() | pgoutput.Begin() | pgoutput.Commit() | pgoutput.OriginMessage():
                 raise ProtocolViolationError(f"the publisher sent a message out of order: {type(message).__name__}")
             case None:
                 pass

@@ -20,9 +20,9 @@ from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.node.activity import Activity
 from dsdb.node.cluster.administration import Administration
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
-from dsdb.node.cluster.range_bounds import RangeBounds
 from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.node.cluster.range_descriptions import FEW, PAUSE_RANGES, RangeDescriptions
+from dsdb.node.cluster.splitting import RangeBounds
 from dsdb.ranges import Router
 from dsdb.rpc import RpcError
 from dsdb.sql.ports.cluster import EventInfo, NodeInfo, RangeInfo, RangeSettingsInfo, RefusedError

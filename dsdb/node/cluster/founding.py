@@ -115,7 +115,7 @@ class WaitingNode:
         registry = Registry()
         registry.serve_calls(INIT, self._serve_init)
         registry.serve_calls(JOIN, self._serve_join)
-        self._dispatcher = ConnectionDispatcher(_ServerForStrangers(registry), _NoSessions(), credentials)
+        self._dispatcher = ConnectionDispatcher(_BootstrapServer(registry), _NoSessions(), credentials)
         self._decided = trio.Event()
         self._outcome: JoinReply | StartError | None = None
         """Once decided: the ids of this node, why it cannot join, or None if it founds."""
@@ -191,7 +191,7 @@ class WaitingNode:
         return reply
 
 
-class _ServerForStrangers(RpcServer):
+class _BootstrapServer(RpcServer):
     """Serves only callers that belong to no cluster."""
 
     def refusal_of(self, hello: Hello) -> None:

@@ -4,7 +4,7 @@
 
 Invariants:
 - A change takes effect within about READ_S at every node that reaches the system range.  Until then the old value holds.
-- The node that makes a change applies it at once, and a node that starts reads them before it runs a statement (`quorum_check`).
+- The node that makes a change applies it at once, and a node that starts reads them before it runs a statement (`QuorumCheck`).
 - Values never go back: the result of a read is dropped if a later read or change has been applied meanwhile.
 - Unknown names stay stored, because a newer node may have written them.
 """

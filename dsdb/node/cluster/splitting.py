@@ -15,6 +15,10 @@ import trio
 
 from dsdb.coordinator import MetaWriter
 from dsdb.coordinator.events import EventSink
+from dsdb.coordinator.merge_protocol import RangeMerges
+from dsdb.coordinator.merger import Merger
+from dsdb.coordinator.splitter import Splitter
+from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, RangeKeyMismatch, sentence
 from dsdb.kv.ids import RangeId
@@ -24,6 +28,7 @@ from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, RangeUnavailableError, TransactionRetryError
 from dsdb.sql.text.plurals import counted
+from dsdb.store.store import Store
 from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.node")
@@ -144,3 +149,33 @@ class RangeSplits:
 
 def _unavailable(error: KvError) -> RangeUnavailableError:
     return RangeUnavailableError(sentence(error.detail))
+
+
+class RangeBounds:
+    """One for each node.  The node runs `splitter`, `merger` and `merges`."""
+
+    def __init__(
+        self,
+        store: Store,
+        router: Router,
+        transactions: TransactionFactory,
+        meta: MetaWriter,
+        events: EventSink,
+        tasks: BackgroundTasks,
+        wake_coordinator: Callable[[], None],
+    ) -> None:
+        self.splits = RangeSplits(router=router, transactions=transactions, meta=meta, wake_coordinator=wake_coordinator, events=events)
+        split = self.splits.split_without_event
+        self.splitter = Splitter(loads=store.loads, split=split, router=router, clock=router.clock, events=events, tasks=tasks)
+        self.merges = RangeMerges(
+            router=router,
+            unfinished=store.merges.unfinished,
+            compare_descriptor=store.compare_descriptor,
+        )
+        self.merger = Merger(
+            find_cold=store.loads.cold_ranges.find,
+            merges=self.merges,
+            router=router,
+            transactions=transactions,
+            events=events,
+        )

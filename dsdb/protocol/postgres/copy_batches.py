@@ -16,9 +16,9 @@ from dsdb.protocol.postgres.copy_rows import RowWriter
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.values import encoder
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.types.bulk_printing import print_in_bulk
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.styles.formats import Formats
-from dsdb.sql.types.usual_printing import print_usual
 from dsdb.storage.encoding.row_arrow import array_to_datums, parts_of
 
 
@@ -33,7 +33,7 @@ def copy_messages(batch: pa.RecordBatch, types: Sequence[SqlType], formats: Form
 
 
 def _texts(values: pa.Array, type_: SqlType, formats: Formats) -> pa.Array:
-    usual = None if type_.definition.writer_in(type_, formats) else print_usual(values, type_)
+    usual = None if type_.definition.writer_in(type_, formats) else print_in_bulk(values, type_)
     if usual is not None and usual.null_count == values.null_count:
         return usual
     encode, others = encoder(type_, formats, is_binary=False), values if usual is None else values.filter(usual.is_null())

@@ -18,8 +18,8 @@ from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, ProtocolViolationError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import check_dimensions, check_shape, text_of_items
+from dsdb.sql.types.bulk_parsing import parse_long_array
 from dsdb.sql.types.encodings import decode_value
-from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.record_format import row_writer
 from dsdb.sql.types.sql_type import (
     BIGINT,

@@ -12,7 +12,7 @@ from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
 from dsdb.storage.columnar.scans.engine_scan import scan_tables
 from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
 from dsdb.storage.columnar.scans.overlay import Layer
-from dsdb.storage.columnar.scans.regions import Request, Tally
+from dsdb.storage.columnar.scans.regions import Request, ScanCounts
 from dsdb.storage.columnar.scans.with_intents import WithIntents
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, EngineSnapshot
 from dsdb.storage.errors import CorruptionError
@@ -63,7 +63,7 @@ class SnapshotScan:
         """
         return self.rows.scan(self.span, self.view, reverse=reverse, chunk_rows=chunk_rows)
 
-    def batches(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: Tally | None = None) -> Iterator[Step]:
+    def batches(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: ScanCounts | None = None) -> Iterator[Step]:
         """Yield the rows that are live at the timestamp as Arrow batches, in order, with the transaction's own writes applied.
 
         bounds: rows outside of them may be left out.  tally: counts blocks. Raises IntentsFoundError instead of a batch.  Earlier batches
@@ -71,17 +71,17 @@ class SnapshotScan:
         """
         return scan_steps(self.blocks, self._request(writes, bounds, tally), columns, at_once_max=self._at_once_max)
 
-    def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: Tally | None = None) -> Iterator[Step]:
+    def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: ScanCounts | None = None) -> Iterator[Step]:
         """Like `batches`, but in any order.  A column may mark the selected rows (`selected.SELECTED`), which saves copying."""
         if self.on_tables is not None:
             self.on_tables(columns)
         return scan_tables(self.blocks, self._request(writes, bounds, tally), columns, at_once_max=self._at_once_max)
 
-    def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: Tally) -> Iterator[Step]:
+    def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts) -> Iterator[Step]:
         """Like `batches`, but in any order, and only the rows that a search keeps."""
         return search.steps(self.blocks, self._request(writes, bounds, tally), columns)
 
-    def _request(self, writes: Layer, bounds: Sequence[Bounds], tally: Tally | None) -> Request:
+    def _request(self, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts | None) -> Request:
         request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
         return request._replace(delta_rows=INTENT_ROWS_AT_ONCE) if isinstance(self.snapshot, WithIntents) else request
 

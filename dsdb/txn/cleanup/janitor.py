@@ -94,7 +94,7 @@ class Janitor:
         now = await self._oracle.fresh()
         for meta, record in self._store.stale_records(Timestamp(now - (int(age_s * 1000) << COUNTER_BITS)), RECORDS_MAX):
             await self._tasks.attempt("records of dead gateways", meta.attempt.hex(), self._end, meta, record, expected=(KvError,))
-        # Most intents were resolved with their records, wherever those are.  What is left so long has no record.
+        # Most intents were resolved with their records, wherever those are.  An intent that remains so long has no record.
         await self._store.resolve_oldest_intents(Timestamp(now - (int(INTENT_AGES * age_s * 1000) << COUNTER_BITS)))
 
     async def _end(self, meta: TxnMeta, record: RecordReply) -> None:

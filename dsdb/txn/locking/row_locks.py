@@ -210,7 +210,7 @@ class LockHeartbeats:
 
     async def _send_by_range(self, keys: Sequence[bytes], make: Callable[[RangeDescriptor, tuple[bytes, ...]], Request]) -> None:
         try:
-            sender = Sender(self._router, self._oracle, patience_s=SEND_TIMEOUT_S)
+            sender = Sender(self._router, self._oracle, budget_s=SEND_TIMEOUT_S)
             await sender.send_by_range(keys, self._router.group_keys_by_range, make, items_max=LOCKED_KEYS_MAX)
         except KvError as error:
             log.info("some leaseholders did not answer a heartbeat or unlock; locks there expire: %s", error)
@@ -457,8 +457,8 @@ class TxnLocks:
 
         while True:
             try:
-                # Do not use the sender: a wait for another transaction must not cost patience, which is for ranges that do not answer.
-                return await router.send(key, make, deadline_s=max(self._sender.patience_s, 2 * WAIT_S))
+                # Do not use the sender: a wait for another transaction must not cost budget, which is for ranges that do not answer.
+                return await router.send(key, make, deadline_s=max(self._sender.budget_s, 2 * WAIT_S))
             except KvError as error:
                 if not isinstance(error.detail, LockNotAvailable):
                     raise

@@ -16,8 +16,13 @@ from dsdb.sql.bind.scalars.routines.references import FoundFunction, find_functi
 from dsdb.sql.catalog.code.aggregates import MODIFICATIONS, Aggregate, Implementation
 from dsdb.sql.catalog.code.operators import operation_text
 from dsdb.sql.catalog.code.routines import RoutineArgument, type_key
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    FeatureNotSupportedError,
+    InvalidFunctionDefinitionError,
+    SqlSyntaxError,
+    UndefinedFunctionError,
+)
 from dsdb.sql.parse.schema.aggregates import CreateAggregateStatement
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 

@@ -14,8 +14,7 @@ from dsdb.sql.catalog.code.aggregates import OperatorReference
 from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
-from dsdb.sql.errors import UndefinedFunctionError
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.errors import InvalidFunctionDefinitionError, UndefinedFunctionError
 from dsdb.sql.functions.operator_functions import ESTIMATORS
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.aggregates import CreateOperatorStatement

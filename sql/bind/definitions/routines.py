@@ -25,6 +25,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
     DatatypeMismatchError,
+    InvalidFunctionDefinitionError,
     InvalidTextError,
     ProgramLimitError,
     SqlError,
@@ -33,7 +34,6 @@ from dsdb.sql.errors import (
     UndefinedFunctionError,
     WrongObjectTypeError,
 )
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, TypeOfColumn, take_object_name

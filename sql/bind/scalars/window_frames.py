@@ -15,8 +15,7 @@ from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.relational import own_nodes
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
-from dsdb.sql.errors.values import FrameOffsetError
+from dsdb.sql.errors import FeatureNotSupportedError, FrameOffsetError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.times import interval_span

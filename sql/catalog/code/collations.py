@@ -33,7 +33,7 @@ class CollationDescriptor(Member, frozen=True, kw_only=True):
 
     @property
     def collation(self) -> Collation:
-        """What types have of it."""
+        """The collation as types refer to it."""
         return Collation(self.locale, self.is_deterministic, collation_id=self.collation_id)
 
 

@@ -29,13 +29,14 @@ from dsdb.sql.ddl.core.objects import MemberObject, Place
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.routines.text import create_aggregate_text, create_routine_text, routine_name
 from dsdb.sql.errors import (
+    DuplicateFunctionError,
     FeatureNotSupportedError,
     InsufficientPrivilegeError,
+    InvalidFunctionDefinitionError,
     InvalidParameterError,
     UndefinedObjectError,
     WrongObjectTypeError,
 )
-from dsdb.sql.errors.definitions import DuplicateFunctionError, InvalidFunctionDefinitionError
 from dsdb.sql.parse.object_names import ObjectName, TypeOfColumn
 from dsdb.sql.parse.schema.aggregates import CreateAggregateStatement
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions

@@ -19,8 +19,7 @@ from dsdb.sql.ddl.core.new_objects import names_for_new
 from dsdb.sql.ddl.core.objects import MemberObject, Place
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.routines.text import create_operator_text, operator_signature
-from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.errors.definitions import DuplicateFunctionError, InvalidFunctionDefinitionError
+from dsdb.sql.errors import DuplicateFunctionError, FeatureNotSupportedError, InvalidFunctionDefinitionError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.aggregates import AlterOperatorStatement, CreateOperatorStatement
 from dsdb.sql.session.context.execution import Execution

@@ -19,7 +19,7 @@ import trio
 
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.functions.registry import OVERLOADS, type_of_code
-from dsdb.sql.ports.table_scan import ColumnCall
+from dsdb.sql.ports.stages import ColumnCall
 from dsdb.sql.resources.memory_budget import tied
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow

@@ -12,8 +12,8 @@ from collections.abc import Callable
 import duckdb
 
 from dsdb.sql import errors
+from dsdb.sql.errors import FrameOffsetError, NtileError
 from dsdb.sql.errors.files import temporary_file_error
-from dsdb.sql.errors.values import FrameOffsetError, NtileError
 from dsdb.sql.resources.memory_budget import MORE_MEMORY
 
 

@@ -11,8 +11,14 @@ Invariants:
 import msgspec
 import trio
 
-from dsdb.sql.errors import InsufficientPrivilegeError, ObjectNotInStateError, ProgramLimitError, SqlError
-from dsdb.sql.errors.routines import ExternalRoutineError, InsufficientResourcesError
+from dsdb.sql.errors import (
+    ExternalRoutineError,
+    InsufficientPrivilegeError,
+    InsufficientResourcesError,
+    ObjectNotInStateError,
+    ProgramLimitError,
+    SqlError,
+)
 from dsdb.sql.python.messages import Failure, ToNode, decode_to_node
 from dsdb.sql.python.port import WorkerLostError, WorkerProcess, Workers
 

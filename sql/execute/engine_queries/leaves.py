@@ -24,7 +24,7 @@ from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.semi_joins import join_keys
 from dsdb.sql.plan.runs.stages import exchange_stage, leaf_schema, leaf_stage, parted_stage
 from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves
-from dsdb.sql.ports.stage_reports import NO_REPORTS
+from dsdb.sql.ports.stages import NO_REPORTS
 from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum

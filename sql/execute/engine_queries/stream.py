@@ -9,8 +9,8 @@ import pyarrow as pa
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst
 from dsdb.sql.plan.runs.stages import leaf_schema
 from dsdb.sql.plan.runs.strategy import StreamLeaf
-from dsdb.sql.ports.stage_reports import StageReport
-from dsdb.sql.ports.transactions import LeafStage, StageRunner, Transaction
+from dsdb.sql.ports.stages import LeafStage, StageReport
+from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import point_span

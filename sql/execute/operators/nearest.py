@@ -26,8 +26,7 @@ from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, R
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.access.nearest_paths import NearestOrder
 from dsdb.sql.plan.operators import Scan
-from dsdb.sql.ports.table_scan import TableScan
-from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.table.table_rows import Row, picker, rows_of

@@ -14,8 +14,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, type_of
 from dsdb.sql.bind.call_clauses import FrameEnd, WindowFrame, bare_call, filter_of, frame_of, sort_keys
-from dsdb.sql.errors import NullNotAllowedError
-from dsdb.sql.errors.values import FrameOffsetError, NthValueError, NtileError
+from dsdb.sql.errors import FrameOffsetError, NthValueError, NtileError, NullNotAllowedError
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited, reducer_of
 from dsdb.sql.execute.operators.groups import INLINE_ROWS_MAX, in_runs, sorted_key, sorter
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give

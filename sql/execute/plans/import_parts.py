@@ -23,7 +23,8 @@ from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, QueryCance
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
 from dsdb.sql.parse.transfer.loads import ImportStatement, ImportVerb
 from dsdb.sql.ports.cluster import ImportEnd, ImportJob
-from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction, TransactionRetryError
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import PortError, Transaction, TransactionRetryError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.rows.staged_import import BYTES_MAX, StagedImport, discard_rows, put_import, staged_import, staged_imports, staged_table
 from dsdb.sql.session.context.execution import Execution

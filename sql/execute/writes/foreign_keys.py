@@ -42,7 +42,8 @@ from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.locks.lock_rows import table_lock
-from dsdb.sql.ports.transactions import DeadlineExceededError, LeafStage, LockStrength, SpanScan, StatementRetryError, Transaction
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import DeadlineExceededError, LockStrength, SpanScan, StatementRetryError, Transaction
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter

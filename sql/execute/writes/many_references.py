@@ -16,7 +16,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.column_changes import datum_rows

@@ -18,7 +18,8 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.ports.transactions import LeafStage, StageRunner, Transaction
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
 from dsdb.storage.encoding.row_arrow import arrow_type

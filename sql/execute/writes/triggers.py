@@ -23,8 +23,7 @@ from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, SEARCH_UPD
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.errors import DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, UndefinedColumnError
-from dsdb.sql.errors.routines import TriggerProtocolError
+from dsdb.sql.errors import DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, TriggerProtocolError, UndefinedColumnError
 from dsdb.sql.execute.operators.engine_runs import table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, positions_of
 from dsdb.sql.execute.operators.run import begin_run

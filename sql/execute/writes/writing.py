@@ -20,8 +20,7 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.sql.duckdb.engine.spool import Spool
-from dsdb.sql.errors import SqlError
-from dsdb.sql.errors.routines import TriggeredChangeError
+from dsdb.sql.errors import SqlError, TriggeredChangeError
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
 from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes

@@ -13,7 +13,7 @@ Not here: variances and regressions (`statistics`).
 import operator
 from collections.abc import Callable, Sequence
 
-from dsdb.sql.errors.values import NthValueError
+from dsdb.sql.errors import NthValueError
 from dsdb.sql.functions import decimals, folds
 from dsdb.sql.functions.operators import divide_interval
 from dsdb.sql.functions.python_udfs import define_udf

@@ -5,8 +5,7 @@ import hmac
 import os
 from functools import partial
 
-from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.errors.routines import ExternalRoutineInvocationError
+from dsdb.sql.errors import ExternalRoutineInvocationError, InvalidParameterError
 from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.python_udfs import define_volatile_udf
 from dsdb.sql.functions.registry import Volatility, define

@@ -15,8 +15,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.errors import InvalidTextError
-from dsdb.sql.errors.values import UnsupportedEscapeError
+from dsdb.sql.errors import InvalidTextError, UnsupportedEscapeError
 
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _elements = msgspec.json.Decoder(list[msgspec.Raw]).decode

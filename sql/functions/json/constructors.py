@@ -11,8 +11,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from dsdb.sql.errors import InvalidTextError
-from dsdb.sql.errors.values import DuplicateJsonKeyError
+from dsdb.sql.errors import DuplicateJsonKeyError, InvalidTextError
 from dsdb.sql.functions import folds
 from dsdb.sql.functions.json.building import distinct_pieces
 from dsdb.sql.functions.python_udfs import define_udf

@@ -21,16 +21,20 @@ from decimal import Decimal
 from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
-from dsdb.sql.errors import DatetimeOverflowError, DivisionByZeroError, InvalidDatetimeError, NumericOutOfRangeError, UndefinedObjectError
-from dsdb.sql.errors.values import (
+from dsdb.sql.errors import (
+    DatetimeOverflowError,
+    DivisionByZeroError,
+    InvalidDatetimeError,
     JsonPathError,
     MissingArrayError,
     MissingMemberError,
     MissingNumberError,
     MissingObjectError,
     NonNumericItemError,
+    NumericOutOfRangeError,
     PathDatetimeError,
     SubscriptError,
+    UndefinedObjectError,
     ZoneOffsetError,
 )
 from dsdb.sql.functions.decimals import check_digits, quotient, remainder

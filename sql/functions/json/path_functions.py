@@ -7,8 +7,7 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.errors.values import JsonPathError
+from dsdb.sql.errors import InvalidParameterError, JsonPathError
 from dsdb.sql.functions.json.path import VALUE_ERRORS, Items, Run, exists, finds_any, plain_value
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.registry import Volatility, define

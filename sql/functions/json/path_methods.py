@@ -9,8 +9,7 @@ from decimal import ROUND_CEILING, ROUND_FLOOR, ROUND_HALF_UP, Decimal
 from functools import partial
 from typing import Any
 
-from dsdb.sql.errors import InvalidTextError, NumericOutOfRangeError
-from dsdb.sql.errors.values import NonNumericItemError
+from dsdb.sql.errors import InvalidTextError, NonNumericItemError, NumericOutOfRangeError
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.functions.json.path_times import Moment
 from dsdb.sql.types.json_text import json_typeof, jsonb_text

@@ -8,8 +8,7 @@ import re
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.errors.values import PathDatetimeError
+from dsdb.sql.errors import FeatureNotSupportedError, PathDatetimeError, SqlError
 from dsdb.sql.functions.times.from_char import read_strictly
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.builtin.timetz import TIMETZ, present_offset, time_and_offset, zoned_time

@@ -17,8 +17,7 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.errors import DatatypeMismatchError, SqlError
-from dsdb.sql.errors.values import NoJsonItemError, ScalarRequiredError, SeveralJsonItemsError
+from dsdb.sql.errors import DatatypeMismatchError, NoJsonItemError, ScalarRequiredError, SeveralJsonItemsError, SqlError
 from dsdb.sql.functions.json.path import VALUE_ERRORS, Run, finds_any, plain_value
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.json.path_times import Moment, moment_of

@@ -7,7 +7,7 @@ Importing this package registers the overloads.
 Invariants:
 - Tables and indexes store lexemes, so a configuration never changes those of a text.
 
-Not here: the types (`dsdb.sql.types.search`), and the index (`dsdb.sql.table.inverted.words`).
+Not here: the types (`dsdb.sql.types.search`), and the index (`dsdb.sql.table.inverted.tsvector`).
 """
 
 from dsdb.sql.functions.search import conversion, editing, headlines, matching, ranking

@@ -3,8 +3,7 @@
 import hashlib
 from functools import partial
 
-from dsdb.sql.errors import ArraySubscriptError, CharacterError, InvalidParameterError, SubstringError
-from dsdb.sql.errors.values import UntranslatableCharacterError
+from dsdb.sql.errors import ArraySubscriptError, CharacterError, InvalidParameterError, SubstringError, UntranslatableCharacterError
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.encodings import python_encoding
 

@@ -17,8 +17,7 @@ from collections import Counter
 from functools import lru_cache
 from typing import NamedTuple
 
-from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidDatetimeError
-from dsdb.sql.errors.values import ZoneOffsetError
+from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidDatetimeError, ZoneOffsetError
 from dsdb.sql.functions.registry import define
 from dsdb.sql.text.characters import BLANKS, ascii_lower, is_digits
 from dsdb.sql.types.sql_type import SqlType, TypeName

@@ -8,8 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.errors.values import ZoneOffsetError
+from dsdb.sql.errors import InvalidParameterError, ZoneOffsetError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.times import usual_values, zone_columns
@@ -20,7 +19,7 @@ from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 from dsdb.sql.types.styles.date_styles import iso_in_zone
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, add_interval, check_timestamp
-from dsdb.sql.types.times.moment_input import read_offset
+from dsdb.sql.types.times.datetime_input import read_offset
 from dsdb.sql.types.times.time_fields import BadFormatError
 from dsdb.sql.types.times.time_format import format_interval, parse_timestamp
 from dsdb.sql.types.times.time_zone import TimeZone, fixed_zone, time_zone

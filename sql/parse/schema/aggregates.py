@@ -11,8 +11,7 @@ Not here: DROP, RENAME, OWNER TO and SET SCHEMA (`objects`).
 from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias, TypeVar
 
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidFunctionDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, take_aggregate_arguments, take_signature_type

@@ -7,8 +7,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
-from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.errors.definitions import INHERITANCE_HINT
+from dsdb.sql.errors import INHERITANCE_HINT, FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.admin.ranges import RangeStatement, take_range_action
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser

@@ -12,8 +12,7 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.catalog.code.routines import ArgumentMode
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidFunctionDefinitionError, InvalidParameterError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, take_arguments, take_signature_type

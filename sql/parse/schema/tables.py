@@ -12,8 +12,7 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionError, SqlSyntaxError
-from dsdb.sql.errors.definitions import INHERITANCE_HINT
+from dsdb.sql.errors import INHERITANCE_HINT, FeatureNotSupportedError, InvalidTableDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_cascade, take_collation, take_relation, take_text

@@ -31,7 +31,7 @@ from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, Value, constraint_of, fixed_value, values_for
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column
-from dsdb.sql.ports.table_scan import ColumnBound
+from dsdb.sql.ports.stages import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
 from dsdb.storage.datum import Datum

@@ -63,7 +63,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
 from dsdb.sql.plan.engine.first_rows import first_rows
 from dsdb.sql.plan.engine.join_keys import KeyEdge
-from dsdb.sql.ports.transactions import PartitionOrder
+from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, SqlType, TypeName
 
 _SAME_AGAIN = {

@@ -21,7 +21,7 @@ from dsdb.sql.plan.estimates.estimate import StatisticsOf, nothing_known
 from dsdb.sql.plan.explain.formats import Counts, Node
 from dsdb.sql.plan.explain.scalars import Parameters, ScalarPrinter, joined_by_and
 from dsdb.sql.plan.explain.stages import StageLines, unusable_indexes
-from dsdb.sql.ports.stage_reports import FragmentCounts
+from dsdb.sql.ports.stages import FragmentCounts
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name

@@ -1,6 +1,6 @@
 """Counts from the run of a query, for EXPLAIN ANALYZE."""
 
-from dsdb.sql.ports.stage_reports import StageReport
+from dsdb.sql.ports.stages import StageReport
 
 
 class QueryReport:

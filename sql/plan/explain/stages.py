@@ -39,9 +39,8 @@ from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf, nothin
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.stages import INPUT, gateway_sql, view_sql
 from dsdb.sql.plan.runs.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
-from dsdb.sql.ports.stage_reports import FragmentCounts, StageReport
-from dsdb.sql.ports.table_scan import ColumnCall
-from dsdb.sql.ports.transactions import LeafStage, StageRunner
+from dsdb.sql.ports.stages import ColumnCall, FragmentCounts, LeafStage, StageReport
+from dsdb.sql.ports.transactions import StageRunner
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.key_forms import key_text

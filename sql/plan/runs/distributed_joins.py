@@ -17,7 +17,8 @@ from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.partial import Partitioning
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate, StatisticsOf, estimate_leaf
-from dsdb.sql.ports.transactions import PartitionOrder, StageRunner
+from dsdb.sql.ports.stages import PartitionOrder
+from dsdb.sql.ports.transactions import StageRunner
 from dsdb.sql.statistics.table import serialize_table
 from dsdb.storage.datum import Datum
 

@@ -29,7 +29,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.engine.partial import LeafTail
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf
-from dsdb.sql.ports.table_scan import ColumnCall
+from dsdb.sql.ports.stages import ColumnCall
 from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
 from dsdb.storage.datum import Datum
 

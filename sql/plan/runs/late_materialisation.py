@@ -18,7 +18,7 @@ from dsdb.sql.parse.trees import find_all, walk
 from dsdb.sql.plan.engine.select import LeafPlan
 from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.plan.runs.stages import leaf_stage
-from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.datum import Datum
 

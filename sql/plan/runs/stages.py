@@ -29,8 +29,7 @@ from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import StatisticsOf
 from dsdb.sql.plan.runs.hoisted_calls import hoist_in_leaf
-from dsdb.sql.ports.table_scan import TableScan
-from dsdb.sql.ports.transactions import ExchangeStage, LeafStage, PartitionedLeaf, SideTable
+from dsdb.sql.ports.stages import ExchangeStage, LeafStage, PartitionedLeaf, SideTable, TableScan
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.sql.table.table_rows import rows_of

@@ -30,8 +30,8 @@ from dsdb.sql.plan.runs.hoisted_calls import hoist_in_query
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst, plan_keys_first
 from dsdb.sql.plan.runs.semi_joins import estimates, plan_semi_joins
 from dsdb.sql.plan.runs.stages import leaf_scan, leaf_stage, row_count
-from dsdb.sql.ports.table_scan import ColumnCall, TableScan
-from dsdb.sql.ports.transactions import LeafStage, StageRunner
+from dsdb.sql.ports.stages import ColumnCall, LeafStage, TableScan
+from dsdb.sql.ports.transactions import StageRunner
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
 

@@ -22,8 +22,7 @@ from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.bind.statements.nested import KnownScalar, NestedStatement, nested_statements
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.cursors.lazy_rows import open_with_effects
-from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError
-from dsdb.sql.errors.routines import TableInUseError
+from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError, TableInUseError
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.admin.show import ShowStatement

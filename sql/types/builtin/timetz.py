@@ -13,8 +13,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from dsdb.sql.errors import DatetimeOverflowError
-from dsdb.sql.errors.values import ZoneOffsetError
+from dsdb.sql.errors import DatetimeOverflowError, ZoneOffsetError
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.sql_type import (
     Cast,

@@ -5,7 +5,7 @@
     Postgres    12-17-1997    Wed Dec 17 07:37:16 1997 PST        with DMY   17-12-1997    Wed 17 Dec 07:37:16 1997 PST
     German      17.12.1997    17.12.1997 07:37:16 PST
 
-Not here: input, which takes all styles (`dsdb.sql.types.times.moment_input`).
+Not here: input, which takes all styles (`dsdb.sql.types.times.datetime_input`).
 """
 
 from dsdb.sql.types.times.calendar import DATE_INFINITY, civil_from_days, is_infinite_timestamp

@@ -4,7 +4,7 @@
 
 The kind of a field follows from its characters alone.  The rules are those of PostgreSQL's manual, "Date/Time Input Interpretation".
 
-Not here: what the fields mean (`moment_input`, `interval_input`).
+Not here: what the fields mean (`datetime_input`, `interval_input`).
 """
 
 import enum

@@ -3,15 +3,14 @@
 Invariants:
 - `parse_*(format_*(x)) == x`.
 
-Not here: the forms of input (`moment_input`, `interval_input`); other styles (`styles`); the time for 'now' (`clock`).
+Not here: the forms of input (`datetime_input`, `interval_input`); other styles (`styles`); the time for 'now' (`clock`).
 """
 
 import datetime
 import re
 from functools import lru_cache
 
-from dsdb.sql.errors import DatetimeOverflowError, InvalidDatetimeError
-from dsdb.sql.errors.values import IntervalOverflowError, ZoneOffsetError
+from dsdb.sql.errors import DatetimeOverflowError, IntervalOverflowError, InvalidDatetimeError, ZoneOffsetError
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.times.calendar import (
     DATE_INFINITY,
@@ -23,8 +22,8 @@ from dsdb.sql.types.times.calendar import (
     civil_from_days,
     is_infinite_timestamp,
 )
+from dsdb.sql.types.times.datetime_input import DateTimeFields
 from dsdb.sql.types.times.interval_input import read_interval
-from dsdb.sql.types.times.moment_input import MomentText
 from dsdb.sql.types.times.time_fields import BadFormatError, FieldOverflowError
 from dsdb.sql.types.times.time_zone import UTC, TimeZone
 from dsdb.storage.datum import DAY_MICROSECONDS, Datum, Interval
@@ -58,9 +57,9 @@ def _read_iso(text: str) -> tuple[int, int | None] | None:
     return (found.replace(tzinfo=None) - _EPOCH) // _MICROSECOND, offset // _MICROSECOND
 
 
-def _read_moment(text: str, type_name: str, order: str) -> MomentText:
+def _read_moment(text: str, type_name: str, order: str) -> DateTimeFields:
     try:
-        return MomentText(text, is_time=not type_name.startswith(("date", "timestamp")), order=order)
+        return DateTimeFields(text, is_time=not type_name.startswith(("date", "timestamp")), order=order)
     except BadFormatError:
         raise _invalid(type_name, text) from None
     except FieldOverflowError:
@@ -80,7 +79,7 @@ def parse_date(text: str, order: str = "MDY") -> int:
     return check_date(found.days)
 
 
-def read_time(text: str, type_name: str, order: str = "MDY") -> MomentText:
+def read_time(text: str, type_name: str, order: str = "MDY") -> DateTimeFields:
     """Find the parts of a time of day, which may have a date and a time zone."""
     found = _read_moment(text, type_name, order)
     if found.zone is not None and found.zone.needs_date and found.days is None:

@@ -1,4 +1,4 @@
-"""Knows which parts of a store's index were written since they were last read, so that caches need not be told.
+"""Tracks the last write to each segment of a store's index, so that readers validate cached data and writers invalidate nothing.
 
     engine ── begin(batch) ─▶ notes which segments the batch changes ── end ─▶ write number + 1
     scan   ── takes the write number, then freezes the engine, then asks for segments

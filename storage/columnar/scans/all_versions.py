@@ -51,7 +51,7 @@ def _merged(left: Iterator[_Chunk], right: Iterator[_Chunk]) -> Iterator[_Chunk]
     """Merge two lists that come in chunks.  Chunks that do not overlap pass as they are, which is the usual case."""
     first, second = next(left, None), next(right, None)
     while first is not None and second is not None:
-        # Up to the smaller one of the last keys, all entries are at hand.
+        # Up to the smaller one of the last keys, all entries are loaded.
         end = min(first[0][-1], second[0][-1])
         (some, first), (others, second) = _cut(first, end), _cut(second, end)
         if some[0] and others[0]:

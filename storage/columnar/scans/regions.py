@@ -97,12 +97,12 @@ class Request(NamedTuple):
     bounds: Sequence[Bounds] = ()
     delta_rows: int = DELTA_CHUNK_ROWS
     """Number of entries of the delta to read at once, and approximate limit of rows over a block in one region."""
-    tally: "Tally | None" = None
+    tally: "ScanCounts | None" = None
     dead: KnownDeadSpans | None = None
     """The dead spans of the state that is read; None: the scan reads all versions."""
 
 
-class Tally:
+class ScanCounts:
     """Counts the blocks that a scan read and pruned."""
 
     def __init__(self) -> None:

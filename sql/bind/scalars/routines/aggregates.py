@@ -25,8 +25,7 @@ from dsdb.sql.bind.scalars.routines.polymorphism import choice_for
 from dsdb.sql.bind.scalars.routines.references import bind_reference, is_passed_as, is_strict
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import InvalidColumnReferenceError
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.errors import InvalidColumnReferenceError, InvalidFunctionDefinitionError
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BOOL, UNKNOWN
 

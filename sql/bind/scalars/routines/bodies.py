@@ -9,7 +9,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.catalog.code.routines import RoutineCall
-from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.errors import InvalidFunctionDefinitionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import VOID, SqlType

@@ -24,10 +24,10 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import Ordered, values_of
+from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     DeadlineExceededError,
-    LeafStage,
     RangeUnavailableError,
     Transaction,
     TransactionRetryError,

@@ -31,7 +31,8 @@ from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.writes.ordered_rows import Ordered
 from dsdb.sql.plan.runs.stages import streamed
-from dsdb.sql.ports.transactions import LeafStage, SideTable, Transaction
+from dsdb.sql.ports.stages import LeafStage, SideTable
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.index_table import is_inverted

@@ -1,7 +1,7 @@
-"""Prints a column of values at once, as far as they are usual values of a common type.
+"""The fast path for printing a column: vectorised, for the common values of common types.
 
 Invariants:
-- Each text is that of `format_text`, with a TIMESTAMPTZ in UTC.  Any value about which there is doubt is left to it.
+- Each text is that of `format_text`, with a TIMESTAMPTZ in UTC.  All other values fall back to it.
 """
 
 from collections.abc import Callable
@@ -9,15 +9,15 @@ from collections.abc import Callable
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb.sql.types.bulk_parsing import matching, only
 from dsdb.sql.types.sql_type import SqlType, TypeName
-from dsdb.sql.types.usual_texts import matching, only
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _FIRST_DAY, _END_DAY = -354_285, 2_932_897
 """The years with four digits, in days since 1970."""
 
 
-def print_usual(values: pa.Array, type_: SqlType) -> pa.Array | None:
+def print_in_bulk(values: pa.Array, type_: SqlType) -> pa.Array | None:
     """Return texts, with NULL for each value that is left to `format_text`; None if all are."""
     printer = _PRINTERS.get(type_.name)
     return None if printer is None else printer(values)

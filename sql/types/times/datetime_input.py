@@ -14,8 +14,7 @@ Not here: splitting a text into fields (`time_fields`), the ranges of the types 
 import re
 from collections.abc import Sequence
 
-from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.errors.values import ZoneOffsetError
+from dsdb.sql.errors import InvalidParameterError, ZoneOffsetError
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
@@ -72,7 +71,7 @@ def read_offset(text: str) -> int:
     return -offset if found[1] == "-" else offset
 
 
-class MomentText:
+class DateTimeFields:
     """The parts of a text.  is_time: it is read as a time of day, so numbers are no date.  order: MDY, DMY or YMD.
 
     The constructor raises BadFormatError, FieldOverflowError, ZoneOffsetError, InvalidParameterError (for an unknown time zone) and

@@ -1,26 +1,27 @@
-"""Parses a column of texts at once, as far as they have the usual spelling of a common type.
+"""The fast path for parsing a column of texts, or a long array: vectorised, for the common spellings of common types.
 
     "12", " 7", NULL, "x"  ─▶  12, NULL, NULL, NULL        the caller gives " 7" and "x" to `parse_text`
 
 Invariants:
-- Each value is that of `parse_text`.  Any text about which there is doubt is left to it, so only it raises errors.
+- Each value is that of `parse_text`.  All other texts fall back to it, so only it raises errors.
 """
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb.sql.types.array_format import items_of_text
 from dsdb.sql.types.builtin.floats import REAL_MAX
 from dsdb.sql.types.builtin.numeric import declared_digits, fitted_pattern
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.times.time_zone import TimeZone
-from dsdb.storage.datum import DAY_MICROSECONDS
-from dsdb.storage.encoding.row_arrow import parts_of
+from dsdb.storage.datum import DAY_MICROSECONDS, Datum
+from dsdb.storage.encoding.row_arrow import parts_of, plain_datums
 
 _DATE = r"[1-9]\d{3}-\d\d-\d\d"
 _OFFSET = r"(?:Z|[+-](?:0\d|1[0-4])(?::[0-5]\d)?)"
@@ -31,13 +32,16 @@ _TRUE, _FALSE = ("t", "true", "True", "TRUE", "1"), ("f", "false", "False", "FAL
 
 _Parser: TypeAlias = Callable[[pa.Array, SqlType], pa.Array]
 
+LONG_CHARS_MIN = 1_024
+"""For shorter texts the calls of Arrow cost more than they save."""
 
-def has_usual_texts(type_: SqlType) -> bool:
-    """Tell whether `parse_usual` knows a type."""
+
+def has_bulk_parser(type_: SqlType) -> bool:
+    """Tell whether `parse_in_bulk` knows a type."""
     return type_.name is TypeName.TIMESTAMPTZ or type_.name in _PARSERS
 
 
-def parse_usual(texts: pa.Array, type_: SqlType, zone: TimeZone | None) -> pa.Array | None:
+def parse_in_bulk(texts: pa.Array, type_: SqlType, zone: TimeZone | None) -> pa.Array | None:
     """Return values in the type's Arrow form, with NULL for each text that is left to `parse_text`; None if all are.
 
     zone: of a TIMESTAMPTZ that names none; None if it is unknown.  No text may have a NUL.
@@ -174,3 +178,38 @@ _PARSERS: dict[TypeName, _Parser] = {
     TypeName.BYTEA: _bytes,
     TypeName.CHAR: _padded,
 }
+
+
+def parse_long_array(text: str, type_: SqlType) -> Datum:
+    """Return the items of a long array; None if `parse_text` must read it.  Raises as `items_of_text` does."""
+    element = type_.element
+    if (
+        element is None
+        or len(text) < LONG_CHARS_MIN
+        or type_.name is not TypeName.ARRAY
+        or element != SqlType(element.name)
+        or "\0" in text
+    ):
+        return None
+    if element.name in (TypeName.TEXT, TypeName.VARCHAR):
+        return items_of_text(text)
+    if not has_bulk_parser(element) or not isinstance(words := items_of_text(text), tuple):
+        return None
+    texts = pa.array(words, pa.string())
+    values = parse_in_bulk(texts, element, None)
+    if values is None or values.null_count > texts.null_count:
+        return None
+    if pa.types.is_temporal(values.type):
+        values = values.view(pa.type_for_alias(f"int{values.type.bit_width}"))
+    return datums_of(values) if element.is_float or pa.types.is_integer(values.type) else tuple(plain_datums(element.kind, values))
+
+
+def datums_of(numbers: pa.Array) -> tuple[Any, ...]:
+    """Return the values of an Arrow array of numbers."""
+    if not numbers.null_count:
+        return tuple(numbers.to_numpy().tolist())
+    return tuple([value if is_valid else None for value, is_valid in zip(datums_of(numbers.fill_null(0)), _flags(numbers.is_valid()))])
+
+
+def _flags(flags: pa.Array) -> Any:
+    return flags.to_numpy(zero_copy_only=False).tolist()

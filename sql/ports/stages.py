@@ -1,0 +1,171 @@
+"""The stages of a query that run on other nodes: their scans, their SQL, and their measurements for EXPLAIN ANALYZE.
+
+Not here: the Protocol that runs them (`ports.transactions.StageRunner`).
+"""
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import msgspec
+import pyarrow as pa
+
+from dsdb.sql.python.vector_functions import VectorFunction
+from dsdb.storage.columnar.nearest.request import Nearest
+from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
+from dsdb.storage.keys import Span
+
+
+class ColumnBound(msgspec.Struct, frozen=True, array_like=True):
+    """Bounds of a column's values: a scan may leave out rows outside them where that saves reading.
+
+    low, high: as stored, for a DECIMAL its text; None for no bound.
+    """
+
+    column_id: int
+    low: int | str | None
+    high: int | str | None
+    is_decimal: bool = False
+
+
+class TableScan(msgspec.Struct, frozen=True, kw_only=True):
+    """A read of rows of one primary index.
+
+    spans: disjoint, ascending; layouts: all layouts that the rows may have; columns: in output order (a column that a row's layout lacks
+    is NULL, or has its initial value); limit: most rows of all spans together, or None.
+    """
+
+    spans: tuple[Span, ...]
+    layouts: tuple[RowLayout, ...]
+    columns: tuple[LayoutColumn, ...]
+    names: tuple[str, ...]
+    limit: int | None = None
+    bounds: tuple[ColumnBound, ...] = ()
+    """Bounds that follow from the stage's query, which still checks each row."""
+    initials: tuple[tuple[int, bytes], ...] = ()
+    """(column id, encoded value) of columns that are not NULL in rows whose layout lacks them (`row_codec.encode_datum`)."""
+    nearest: Nearest | None = None
+    """Set by a scan of a vector index."""
+
+
+class ColumnCall(msgspec.Struct, frozen=True, array_like=True):
+    """A call that adds a column to a scan (`dsdb.sql.duckdb.engine.column_calls`).
+
+    name: of that column; function: the key of an overload with `on_columns`; arguments: datums, and None in the place of `column`.
+    is_certain: it fails for no row, so the query relies on its results.
+    """
+
+    name: str
+    function: str
+    column: str
+    arguments: tuple[Any, ...]
+    is_certain: bool
+
+
+class SideTable(msgspec.Struct, frozen=True, array_like=True):
+    """A small table that is sent along with a stage: keys for a semi-join, or rows for a broadcast join.  data: an Arrow stream."""
+
+    name: str
+    data: bytes
+
+
+class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
+    """A stage that runs on the nodes that hold the rows: a scan, and one query in the engine's dialect over it."""
+
+    scan: TableScan
+    sql: str | None = None
+    """The query, which calls the scan `input`, as in `SELECT c1, sum(c2) FROM input WHERE c3 > 5 GROUP BY 1`; None: return the rows."""
+    is_rowwise: bool = True
+    """Whether the query gives the same rows if it runs on any portions of the input, so that its result can be streamed."""
+    is_partial: bool = False
+    """Whether the reader needs the results of all portions before it goes on, as of aggregates, so that larger portions are better."""
+    ordered: bool = False
+    """Whether batches come in key order."""
+    beside: tuple[SideTable, ...] = ()
+    """Small tables that the query also reads."""
+    functions: tuple[VectorFunction, ...] = ()
+    """The functions of plpyarrow that it calls."""
+    calls: tuple[ColumnCall, ...] = ()
+
+
+class PartitionOrder(msgspec.Struct, frozen=True, array_like=True):
+    """Partitions rows by ranges of a column's values, so that the partitions are in order.
+
+    values: a sample of the column, ascending, as an Arrow stream; the bounds of the partitions are taken from it at equal distances.
+    """
+
+    values: bytes
+    descending: bool
+    nulls_first: bool
+
+
+class PartitionedLeaf(NamedTuple):
+    """A leaf stage whose rows are partitioned by a column.  name: of the leaf in the query over the partitions; schema: of its rows."""
+
+    name: str
+    stage: LeafStage
+    column: str
+    schema: pa.Schema
+    keeps_null: bool = False
+    """Whether rows are kept whose column is NULL.  An inner join needs none of them."""
+    order: PartitionOrder | None = None
+    """Partition in order, as this says; None: partition by hash."""
+
+
+class ExchangeStage(NamedTuple):
+    """Leaf stages that are repartitioned alike, and one query in the engine's dialect that runs on each partition of them.
+
+    beside: small tables that the query reads in full for each partition.  If the leaves are partitioned in order, the results come in it
+    too.
+    """
+
+    leaves: tuple[PartitionedLeaf, ...]
+    sql: str
+    beside: tuple[SideTable, ...] = ()
+
+
+class FragmentCounts(msgspec.Struct, frozen=True, array_like=True):
+    """Work of a node for a stage.
+
+    moved_bytes: sent to the gateway from another node; seconds: in all; engine_s: in the query engine.
+    """
+
+    rows_read: int = 0
+    rows_given: int = 0
+    blocks_read: int = 0
+    blocks_pruned: int = 0
+    seconds: float = 0.0
+    engine_s: float = 0.0
+    moved_bytes: int = 0
+
+    def plus(self, more: "FragmentCounts") -> "FragmentCounts":
+        """Add the counts of another fragment."""
+        return FragmentCounts(*(ours + theirs for ours, theirs in zip(msgspec.structs.astuple(self), msgspec.structs.astuple(more))))
+
+
+class StageReport:
+    """Measurements of a stage, for EXPLAIN ANALYZE."""
+
+    def __init__(self) -> None:
+        self.nodes: dict[int, FragmentCounts] = {}
+        """Counts by node id."""
+        self.fragments = 0
+        """Fragments that ran.  They are more than the nodes if some were repeated, or if the stage ran in two steps."""
+        self.is_late_materialised = False
+        """Whether the stage first found the keys of its rows, and then read the rows."""
+
+    @property
+    def rows_read(self) -> int:
+        """Rows that all finished fragments have read."""
+        return sum([counts.rows_read for counts in self.nodes.values()])
+
+    def add(self, node_id: int, counts: FragmentCounts) -> None:
+        """Add the counts of a finished fragment."""
+        self.add_more(node_id, counts)
+        self.fragments += 1
+
+    def add_more(self, node_id: int, counts: FragmentCounts) -> None:
+        """Add counts of work besides the fragments."""
+        self.nodes[node_id] = self.nodes.get(node_id, FragmentCounts()).plus(counts)
+
+
+NO_REPORTS: Mapping[str, StageReport] = {}
