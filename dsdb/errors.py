@@ -12,6 +12,9 @@ Exception ─┬─ Warning
                                        └─ NotSupportedError    a missing feature
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 
 class Warning(Exception):  # noqa: A001, N818, RUF100
     """PEP 249's Warning.  dsdb never raises it.  `Connection.notices` has the warnings of the node."""
@@ -138,3 +141,14 @@ def error_of(
     """Return the exception for a SQLSTATE."""
     kind = _BY_SQLSTATE.get(sqlstate) or _BY_SQLSTATE.get(sqlstate[:2]) or DatabaseError
     return kind(message, sqlstate=sqlstate, detail=detail, hint=hint, position=position)
+
+
+@contextmanager
+def translating_sql_errors() -> Iterator[None]:
+    """Raise the errors of code that a client shares with nodes as if a node had sent them."""
+    from dsdb.sql.errors import SqlError
+
+    try:
+        yield
+    except SqlError as error:
+        raise error_of(error.sqlstate, error.message, detail=error.detail, hint=error.hint) from None

@@ -22,9 +22,9 @@ from dsdb.driver.giving import Given, Source
 from dsdb.driver.ingest import copy_text, explaining_old_nodes, quoted
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
 from dsdb.driver.resumable_import import ResumableImport, committing
-from dsdb.driver.statement_text import skip_comments, value_of
+from dsdb.driver.statement_text import skip_comments
 from dsdb.driver.tables import TableSource, check_zone, time_zones
-from dsdb.errors import DataError, IntegrityError, NotSupportedError, OperationalError, ProgrammingError
+from dsdb.errors import DataError, IntegrityError, NotSupportedError, OperationalError, ProgrammingError, translating_sql_errors
 from dsdb.files.client_columns import for_clients, given_type
 from dsdb.files.containers import content_of, files_in, format_in, unpacked
 from dsdb.files.locations import Location, located, unreachable
@@ -37,8 +37,9 @@ from dsdb.files.text_pieces import BLOCK_BYTES
 from dsdb.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
 from dsdb.files.text_values import WantedColumn
 from dsdb.files.writing import ParquetFileWriter, Sink, created, writer_of
+from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.text.plurals import counted
-from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, written
+from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import TEXT
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.errors import full_disk_reason
@@ -46,40 +47,14 @@ from dsdb.storage.errors import full_disk_reason
 if TYPE_CHECKING:
     import pyarrow as pa
 
-# These patterns search masked texts.
-_TABLE = rf"(?P<table>{MASKED_NAME}(?:\s*\.\s*{MASKED_NAME}){{0,2}})\s*(?:\((?P<columns>\s*{MASKED_NAME}(?:\s*,\s*{MASKED_NAME})*)\s*\))?"
-_COPY = re.compile(
-    rf"\s*(?:copy\b|(?P<imports>import\s+into\b))\s*(?:{_TABLE}|\((?P<query>.*)\))\s*\b(?P<way>from|to)\b\s*"
-    rf"(?:(?P<file>{MASKED_STRING})|(?P<pipe>stdin|stdout)\b)\s*(?:with\b)?\s*(?P<options>.*?)\s*;?\s*",
-    re.IGNORECASE | re.DOTALL,
-)
+    from dsdb.sql.parse.transfer.copy_command import DriverCopy
+
 _COPY_WORD = re.compile(r"copy\b", re.IGNORECASE)
-_IMPORT = re.compile(rf"import\s+into\b\s*{_TABLE}\s*\bfrom\b", re.IGNORECASE)
-_TOKEN = re.compile(rf"\s*(?:(?P<text>{MASKED_STRING})|(?P<comma>,)|(?P<word>=|[^\s,()'=]+))\s*")
-_POSTGRES_OPTION = re.compile(
-    r"\bforce[\s_]+(?:not[\s_]+null|null|quote)\b|\bheader\s+match\b|[(,]\s*(?:on_error|reject_limit|log_verbosity|default)\b",
-    re.IGNORECASE,
-)
+_IMPORT_OF_FILES = re.compile(r"import\s+into\b[^;']*?[\s\")]from\b", re.IGNORECASE)
+"""Matches a masked text.  A node runs the other forms of IMPORT."""
+_SYNTAX = "COPY t [(a, b)] FROM 'file' (FORMAT csv, HEADER), COPY t TO 'file', COPY (SELECT …) TO STDOUT (FORMAT csv)"
 _CSV_ALONE = frozenset({"quote", "escape", "delimiter"})
-_FORMAT_WORDS = frozenset({"csv", "text", "binary"})
-_TRUTH_WORDS = frozenset({"true", "on", "1", "false", "off", "0"})
 _ROW = re.compile(r"\bRow (\d+) of what was given")
-
-
-class CopyText(msgspec.Struct, frozen=True, kw_only=True):
-    """A parsed COPY.
-
-    table: as written in the statement.  query: the SELECT to copy, if there is no table.  file: None for STDIN and STDOUT.
-    options: by name in lower case.  postgres_options: instead, their text, if some are PostgreSQL's alone (`files.postgres_copy`).
-    """
-
-    table: str
-    columns: tuple[str, ...]
-    query: str
-    is_from: bool
-    file: str | None
-    options: dict[str, str]
-    postgres_options: str = ""
 
 
 class CopyConnection(Protocol):
@@ -106,81 +81,19 @@ class CopyConnection(Protocol):
 def is_copy(sql: str) -> bool:
     """Return whether a statement is a COPY, or an IMPORT of files."""
     text = skip_comments(sql)
-    return _COPY_WORD.match(text) is not None or (text[:6].lower() == "import" and _IMPORT.match(masked(text)) is not None)
+    return _COPY_WORD.match(text) is not None or (text[:6].lower() == "import" and _IMPORT_OF_FILES.match(masked(text)) is not None)
 
 
-def read_copy(sql: str) -> CopyText:
-    """Parse a COPY.  Raises ProgrammingError."""
-    match = _COPY.fullmatch(masked(sql))
-    if match is None:
-        raise ProgrammingError(
-            "this COPY cannot be read",
-            sqlstate="42601",
-            hint="COPY t [(a, b)] FROM 'file' (FORMAT csv, HEADER), COPY t TO 'file', COPY (SELECT …) TO STDOUT (FORMAT csv)",
-        )
-    is_from = match["way"].lower() == "from"
-    if match["pipe"] and (match["pipe"].lower() == "stdin") != is_from:
-        raise ProgrammingError("COPY is FROM STDIN and TO STDOUT", sqlstate="42601")
-    if match["query"] is not None and is_from:
-        raise ProgrammingError("rows are copied FROM a file into a table, not a query", sqlstate="42601")
-    columns = re.compile(MASKED_NAME).finditer(match.string, *match.span("columns"))
-    text, is_postgres = written(sql, match, "options"), not match["imports"] and _POSTGRES_OPTION.search(match["options"]) is not None
-    return CopyText(
-        table=written(sql, match, "table"),
-        columns=tuple(value_of(written(sql, name)) for name in columns),
-        query=written(sql, match, "query"),
-        is_from=is_from,
-        file=None if match["file"] is None else value_of(written(sql, match, "file")),
-        options={**({"resumable": "true"} if match["imports"] else {}), **({} if is_postgres else _options(text))},
-        postgres_options=text if is_postgres else "",
-    )
+def read_copy(sql: str) -> "DriverCopy":
+    """Parse a COPY.  Raises DatabaseError."""
+    from dsdb.sql.parse.transfer.copy_command import parse_driver_copy
 
-
-def _options(text: str) -> dict[str, str]:
-    """Parse `(FORMAT csv, HEADER)`, or the older form `DELIMITER ';' CSV HEADER`.  Raises ProgrammingError."""
-    inside = masked(text)
-    is_listed = inside.startswith("(") and inside.endswith(")")
-    at, end = (1, len(inside[:-1].rstrip())) if is_listed else (0, len(inside))
-    tokens = []
-    while at < end:
-        match = _TOKEN.match(inside, at, end)
-        if match is None:
-            raise ProgrammingError(f"the options of COPY cannot be read at {text[at:end][:20]!r}", sqlstate="42601")
-        tokens.append(match)
-        at = match.end()
-    found: dict[str, str] = {}
-    while tokens:
-        first = tokens.pop(0)
-        name = (first["word"] or "").lower()
-        if first["comma"] and found:
-            continue
-        if not name:
-            raise ProgrammingError(f"the options of COPY cannot be read at {written(text, first).strip()!r}", sqlstate="42601")
-        if name in _FORMAT_WORDS and not is_listed:
-            name, value = "format", name
-        else:
-            value = _option_value(name, tokens, text)
-        if name in found:
-            raise ProgrammingError(f"the option {name.upper()} is there twice", sqlstate="42601")
-        found[name] = value.lower() if name == "format" else value
-    return found
-
-
-def _option_value(name: str, tokens: list[re.Match[str]], text: str) -> str:
-    """Take the value of an option; "true" for a switch without one.  Raises ProgrammingError."""
-    if tokens and (tokens[0]["word"] or "").lower() in ("as", "="):
-        tokens.pop(0)
-    is_switch = name in ("header", "resumable", "upsert", "freeze", "ignore_extra")
-    if tokens and not tokens[0]["comma"] and (not is_switch or _token_value(tokens[0], text).lower() in _TRUTH_WORDS):
-        return _token_value(tokens.pop(0), text)
-    if not is_switch:
-        raise ProgrammingError(f"the option {name.upper()} has no value", sqlstate="42601")
-    return "true"
-
-
-def _token_value(token: re.Match[str], text: str) -> str:
-    word = written(text, token, "word" if token["word"] else "text")
-    return word if token["word"] and not word.endswith('"') else value_of(word)
+    with translating_sql_errors():
+        try:
+            return parse_driver_copy(sql)
+        except SqlSyntaxError as error:
+            error.message, error.hint = f"this COPY cannot be read: {error.message}", error.hint or _SYNTAX
+            raise
 
 
 def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None = None) -> int:
@@ -192,13 +105,14 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
     reject_file, rejects_max = given.pop("reject", None), given.pop("reject_max", "1000")
     is_resumable = is_true("RESUMABLE", given.pop("resumable", "false"))
     is_upsert = copy.is_from and is_true("UPSERT", given.pop("upsert", "false"))
-    if given.get("format", "").lower() == "binary" or (given.get("format") == "text" and not copy.is_from):
-        raise NotSupportedError(f"COPY does not know PostgreSQL's format {given['format']} here", sqlstate="0A000", hint="Use csv.")
+    named_format = "binary" if copy.format is not None and copy.format.is_binary else given.get("format")
+    if named_format == "binary" or (named_format == "text" and not copy.is_from):
+        raise NotSupportedError(f"COPY does not know PostgreSQL's format {named_format} here", sqlstate="0A000", hint="Use csv.")
     if is_resumable and (copy.file is None or not copy.is_from):
         raise ProgrammingError(f"COPY … {'FROM STDIN' if copy.is_from else 'TO'} is not resumable: only files can be read again")
     if copy.file is None and pipe is None:
         raise ProgrammingError(f"COPY … {name} needs a file object", hint="cursor.copy(sql, file)")
-    if copy.postgres_options:
+    if copy.format is not None:
         return _copy_as_postgres(connection, copy, pipe, progress)
     plain = {"header": "false", **given}
     if not copy.is_from:
@@ -229,7 +143,7 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejecting, progress, **how)[0]
 
 
-def _selection(connection: CopyConnection, copy: CopyText) -> str:
+def _selection(connection: CopyConnection, copy: "DriverCopy") -> str:
     """Return the query of a COPY … TO."""
     if copy.query:
         return copy.query
@@ -249,11 +163,12 @@ def _without_generated(connection: CopyConnection, table: str) -> tuple[str, ...
 
 
 def _copy_as_postgres(
-    connection: CopyConnection, copy: CopyText, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None
+    connection: CopyConnection, copy: "DriverCopy", pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None
 ) -> int:
-    from dsdb.files.postgres_copy import PostgresRows, format_of, write_rows
+    from dsdb.files.postgres_copy import PostgresRows, write_rows
 
-    form = format_of(copy.postgres_options, is_from=copy.is_from)
+    form = copy.format
+    assert form is not None, "the caller has checked it"
     with contextlib.ExitStack() as stack:
         if not copy.is_from:
             result = connection.run_statement(_selection(connection, copy), ()).next_result()
@@ -271,7 +186,7 @@ def _copy_as_postgres(
         return _copied(connection, f"{copy_text(copy.table, names)}{form.values}", PostgresRows(files, form, names), progress)
 
 
-def _detected_options(connection: CopyConnection, sql: str, copy: CopyText, file: Location) -> dict[str, str]:
+def _detected_options(connection: CopyConnection, sql: str, copy: "DriverCopy", file: Location) -> dict[str, str]:
     """Detect the format of STDIN by its first rows.  Raises ProgrammingError."""
     known = _columns_of(connection, copy.table)
     types = {column.name: column.type for column in known}

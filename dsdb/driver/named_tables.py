@@ -12,7 +12,7 @@ import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from types import FrameType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from dsdb.driver.giving import Given
 from dsdb.driver.statement_text import value_of
@@ -20,10 +20,13 @@ from dsdb.driver.tables import TableSource, is_table
 from dsdb.files.containers import files_in
 from dsdb.files.locations import public_name
 from dsdb.files.options import TEXT_FORMATS, reading_options
-from dsdb.files.predicate_pushdown import conditions_on, has_renamed, tables_in
+from dsdb.files.predicate_pushdown import conditions_on
 from dsdb.files.row_files import reader_of
 from dsdb.files.text_rows import inferred_source
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
+
+if TYPE_CHECKING:
+    from dsdb.sql.parse.table_reads import TableRead
 
 # These patterns search masked texts.
 _OPTION = re.compile(rf"\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:({MASKED_STRING})|(\w+))")
@@ -59,8 +62,8 @@ def with_files(sql: str, parameters: Sequence[Any] = ()) -> tuple[str, list[Give
     text = substituted(_FILE_CALL, sql, named)
     if not calls:
         return sql, []
-    tables = tables_in(text)
-    names = None if has_renamed(tables) else names_in(sql)
+    tables = _tables_in(text)
+    names = None if any(table.renames_columns for table in tables) else names_in(sql)
     given = []
     for call, match in calls.items():
         options = {
@@ -97,12 +100,14 @@ def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[
     names = [value_of(written(sql, found, 1)) for found in _AFTER_FROM.finditer(masked(sql))]
     if not any(_is_given(variables, name) for name in names):
         return []
-    wanted = {name: value for name in _tables_in(sql) if (value := _value_of(variables, name)) is not None}
+    tables = _tables_in(sql)
+    sources = sorted({table.name for table in tables if table.is_unqualified_source})
+    wanted = {name: value for name in sources if (value := _value_of(variables, name)) is not None}
     if not wanted:
         return []
     hidden = set(known_tables())
     found = []
-    columns = None if has_renamed(tables_in(sql)) else names_in(sql)
+    columns = None if any(table.renames_columns for table in tables) else names_in(sql)
     for name, value in wanted.items():
         if name not in hidden:
             source = TableSource(value, what=f"the variable {name}")
@@ -133,25 +138,7 @@ def _value_of(variables: dict[str, Any], name: str) -> Any:
     return variables[close[0]] if len(close) == 1 else None
 
 
-def _tables_in(sql: str) -> list[str]:
-    """Return the tables without a schema that a statement reads.  Returns none if it cannot be parsed; the node will report the error."""
-    from sqlglot import exp
+def _tables_in(sql: str) -> "list[TableRead]":
+    from dsdb.sql.parse.table_reads import tables_in  # it loads the parser
 
-    from dsdb.sql.errors import SqlError
-    from dsdb.sql.parse.parser import ExplainStatement, parse_general
-    from dsdb.sql.parse.writes import writes_in
-
-    try:
-        statements = parse_general(sql)
-    except SqlError:
-        return []
-    if len(statements) != 1:
-        return []
-    statement = statements[0]
-    tree = (statement.tree.statement if isinstance(statement.tree, ExplainStatement) else statement).row_tree
-    if tree is None:
-        return []
-    written = {id(write.this) for write in writes_in(tree)}
-    common = {found.alias for found in tree.find_all(exp.CTE)}
-    tables = [table for table in tree.find_all(exp.Table) if isinstance(table.this, exp.Identifier) and id(table) not in written]
-    return sorted({table.name for table in tables if not table.db and table.name not in common})
+    return tables_in(sql)

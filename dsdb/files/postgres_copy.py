@@ -7,34 +7,18 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import pyarrow as pa
 
-from dsdb.errors import DatabaseError, NotSupportedError, error_of
+from dsdb.errors import translating_sql_errors
 from dsdb.files.batch_pieces import cut
 from dsdb.files.containers import text_of
 from dsdb.files.locations import Location
 from dsdb.files.writing import Sink
 from dsdb.protocol.messages import Column
 from dsdb.protocol.postgres.copy_rows import PART_BYTES, RowReader, RowWriter
-from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.transfer.copy_command import CopyFormat, parse_format
+from dsdb.sql.parse.transfer.copy_command import CopyFormat
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.text_format import format_text
-
-
-def _for_client(error: SqlError) -> DatabaseError:
-    return error_of(error.sqlstate, error.message, detail=error.detail, hint=error.hint)
-
-
-def format_of(options: str, *, is_from: bool) -> CopyFormat:
-    """Parse the options of a COPY.  Raises DatabaseError."""
-    try:
-        form = parse_format(options, is_from=is_from)
-    except SqlError as error:
-        raise _for_client(error) from None
-    if form.is_binary:
-        raise NotSupportedError("COPY does not know PostgreSQL's format binary here", sqlstate="0A000", hint="Use csv.")
-    return form
 
 
 class PostgresRows:
@@ -52,13 +36,11 @@ class PostgresRows:
     def pieces(self) -> Iterator[pa.RecordBatch]:
         """Yield the rows.  Raises DatabaseError."""
         self.rows_sent = 0
-        try:
+        with translating_sql_errors():
             for batch in self._batches():
                 if batch is not None:
                     yield from cut(batch.rename_columns(list(self._names)))
                     self.rows_sent += batch.num_rows
-        except SqlError as error:
-            raise _for_client(error) from None
 
     def _batches(self) -> Iterator[pa.RecordBatch | None]:
         for file in self._files:
@@ -73,7 +55,7 @@ class PostgresRows:
 def write_rows(out: Sink, form: CopyFormat, columns: Sequence[Column], batches: Iterable[pa.RecordBatch]) -> int:
     """Write the rows of a result, and return their number.  Raises DatabaseError."""
     described, count = [ResultColumn(column.name, column.type) for column in columns], 0
-    try:
+    with translating_sql_errors():
         writer = RowWriter(form, [column.name for column in columns])
         if form.has_header:
             out.write(writer.header())
@@ -82,6 +64,4 @@ def write_rows(out: Sink, form: CopyFormat, columns: Sequence[Column], batches: 
             texts = [[None if value is None else format_text(value, each.type) for value, each in zip(row, columns)] for row in rows]
             out.write(b"".join(map(writer.line, texts)))
             count += len(rows)
-    except SqlError as error:
-        raise _for_client(error) from None
     return count

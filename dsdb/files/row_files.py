@@ -18,11 +18,13 @@ from dsdb.errors import DataError
 from dsdb.files.containers import content_of, seekable
 from dsdb.files.locations import Location, known_fault
 from dsdb.files.options import FORMATS, TEXT_FORMATS, FileOptions, format_of, options_of
-from dsdb.files.predicate_pushdown import Condition, filter_of
+from dsdb.files.predicate_pushdown import filter_of
 from dsdb.files.type_inference import ColumnType
 
 if TYPE_CHECKING:
     import pyarrow as pa
+
+    from dsdb.sql.parse.table_reads import Condition
 
 _NANOSECONDS_MAX = 2**63 - 1
 
@@ -34,7 +36,7 @@ def reader_of(
     options: FileOptions,
     *,
     columns: Sequence[str] | None = None,
-    conditions: Sequence[Condition] = (),
+    conditions: "Sequence[Condition]" = (),
     skipped: int = 0,
     folders: Sequence[str] | None = None,
 ) -> "pa.RecordBatchReader":
@@ -86,7 +88,7 @@ def _batches(
     files: Sequence[Location],
     options: FileOptions,
     columns: Sequence[str] | None,
-    conditions: Sequence[Condition],
+    conditions: "Sequence[Condition]",
     skipped: int,
     folder_columns: "pa.Schema",
 ) -> "Iterator[Any]":
@@ -152,7 +154,7 @@ def _wanted(schema: "pa.Schema", columns: Sequence[str] | None) -> list[str]:
 
 
 def _parquet(
-    file: Location, columns: Sequence[str] | None, conditions: Sequence[Condition], skipped: int
+    file: Location, columns: Sequence[str] | None, conditions: "Sequence[Condition]", skipped: int
 ) -> "tuple[pa.RecordBatchReader, int]":
     """Read the wanted columns of the row groups that may have matching rows, which the file's footer shows.
 

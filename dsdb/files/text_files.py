@@ -13,9 +13,8 @@ from dsdb.files.encodings import Utf8Stream
 from dsdb.files.json_pieces import JsonPieces
 from dsdb.files.locations import Location
 from dsdb.files.options import FileOptions
-from dsdb.files.pg_text import PgTextPieces
 from dsdb.files.sheets import SheetText
-from dsdb.files.text_pieces import BLOCK_BYTES, CsvPieces, Fault, Piece
+from dsdb.files.text_pieces import BLOCK_BYTES, CsvPieces, Fault, PgTextPieces, Piece
 from dsdb.files.text_values import ENCODING_HINT
 
 if TYPE_CHECKING:
@@ -47,7 +46,7 @@ class TextFile:
         if options.format == "jsonl":
             self.names: tuple[str, ...] = ()
             self.header_line = 1
-            self._rows: JsonPieces | CsvPieces | PgTextPieces = JsonPieces(file.name, stream)
+            self._rows: JsonPieces | CsvPieces = JsonPieces(file.name, stream)
             return
         data = stream.peek_rows(options.skip)
         sample = data[: data.rfind(b"\n") + 1] or data if len(data) >= BLOCK_BYTES // 2 else data
@@ -72,11 +71,8 @@ class TextFile:
         if not self.names and (data[layout.begin :].strip() or stream.has_more):
             hint = "Give SKIP (--skip): the number of lines above the header.  HEADER false (--no-header) if there is none."
             raise DataError(f"{file.name}, line {layout.line}: the header names no column", sqlstate="22P04", hint=hint)
-        form = layout.form
-        if options.is_csv:
-            self._rows = CsvPieces(file.name, stream, form, tuple(names), options.null, layout.begin)
-        else:
-            self._rows = PgTextPieces(file.name, stream, form.delimiter, tuple(names), options.null, layout.begin)
+        reader = CsvPieces if options.is_csv else PgTextPieces
+        self._rows = reader(file.name, stream, layout.form, tuple(names), options.null, layout.begin)
 
     def _name_columns(self, layout: CsvLayout, columns: Sequence[str]) -> None:
         """Name the columns: as given, as in the header, or f0, f1 and so on."""

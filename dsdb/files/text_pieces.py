@@ -1,4 +1,4 @@
-"""Reads csv files in pieces of whole rows, with each column as an array of texts.  Other text formats use the same `Piece`.
+"""Reads csv and PostgreSQL's text format in pieces of whole rows, with each column as an array of texts.  JSON uses the same `Piece`.
 
     file ─▶ UTF-8 (`encodings`) ─▶ about 1 MiB of whole records ─▶ pyarrow's csv reader, or msgspec ─▶ Piece
 
@@ -7,6 +7,7 @@ Invariants:
 - Memory is bounded by the size of a piece.  It grows with long records, up to RECORD_BYTES_MAX.
 """
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -15,6 +16,7 @@ import msgspec
 from dsdb.errors import DataError
 from dsdb.files.csv_grammar import CsvForm, QuoteError, fields, plain, records, width_of
 from dsdb.files.encodings import Utf8Stream
+from dsdb.protocol.delimited import END_LINE, ESCAPE, split_columns, unescaped_column
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -24,6 +26,7 @@ RECORD_BYTES_MAX = 64 << 20
 """Limit of a record, far above that of a row.  A longer one is a quoted field without an end, or the file is not text."""
 
 _LINE_END = 10
+_TEXT_RECORD = re.compile(rb"(?:[^\\\n]|\\[\s\S]|(?!))*+(?:\n|\Z)")
 _QUOTES_ARE_TEXT = "QUOTE '' takes all quotes as text."
 
 
@@ -177,11 +180,11 @@ class CsvPieces:
         form, misfits = self._form, 0
         text = data if is_plain else plain(data, form)
         try:
-            columns = parsed(text, self._names, wanted, form, self._null)
+            columns = self._split(text, wanted)
         except pa.ArrowInvalid:
             # Some rows have the wrong number of fields, or there are no rows.
             text, misfits = self._fitting(text, is_plain)
-            columns = parsed(text, self._names, wanted, form, self._null)
+            columns = self._split(text, wanted)
         return Piece(
             columns=columns,
             rows=len(next(iter(columns.values()))),
@@ -189,6 +192,9 @@ class CsvPieces:
             misfits=misfits,
             width=self._width,
         )
+
+    def _split(self, text: bytes, wanted: Sequence[str]) -> "dict[str, pa.Array]":
+        return split_columns(text, self._names, wanted, self._form.delimiter.decode(), self._form.quote.decode(), self._null)
 
     def _fitting(self, text: bytes, is_plain: bool) -> tuple[bytes, int]:
         """Remove empty lines, and records with the wrong number of fields.  Returns the rest, and the number of the latter."""
@@ -198,39 +204,58 @@ class CsvPieces:
         return b"".join(kept), sum(width not in (0, self._width) for width, _, _ in widths)
 
 
-def parsed(text: bytes, names: Sequence[str], wanted: Sequence[str], form: CsvForm, null: str) -> "dict[str, pa.Array]":
-    """Parse plain csv as texts.  Raises pyarrow.ArrowInvalid if a row has the wrong number of fields."""
-    import pyarrow as pa
-    from pyarrow import csv
+class PgTextPieces(CsvPieces):
+    """Reads the rows of a file in PostgreSQL's text format, which is csv without quotes once no separator is escaped."""
 
-    if not text:
-        return {name: pa.array([], pa.binary()) for name in wanted}
-    table = csv.read_csv(
-        pa.py_buffer(text),
-        read_options=csv.ReadOptions(use_threads=False, block_size=len(text) + 1, column_names=list(names)),
-        parse_options=csv.ParseOptions(
-            delimiter=form.delimiter.decode(),
-            quote_char=form.quote.decode() or False,
-            newlines_in_values=form.quote in text if form.quote else False,
-            ignore_empty_lines=len(names) > 1,
-        ),
-        convert_options=csv.ConvertOptions(
-            column_types=dict.fromkeys(names, pa.binary()),
-            include_columns=list(wanted),
-            null_values=[null],
-            strings_can_be_null=True,
-            quoted_strings_can_be_null=False,
-        ),
-    )
-    return {name: _whole(table.column(name)) for name in wanted}
+    def pieces(self, wanted: Sequence[str]) -> Iterator[Piece]:
+        """Yield the rows.  wanted: names of columns.  Raises DataError, OperationalError."""
+        buffer = self._buffer
+        buffer.skip(self._begin)
+        while buffer.data or not buffer.is_whole:
+            end = END_LINE.search(buffer.data)
+            size = len(buffer.data) if buffer.is_whole else _whole_lines(buffer.data)
+            line = buffer.line
+            if end is not None and end.start() <= size:
+                piece = self._text_piece(buffer.take(end.start()), line, wanted)
+                if not buffer.is_whole:
+                    buffer.fill()
+                if buffer.data[len(b"\\.") :].strip():
+                    piece.warnings.append(f"line {buffer.line}: \\. ends the rows, so the lines below it are left out")
+                yield piece
+                return
+            if size:
+                yield self._text_piece(buffer.take(size), line, wanted)
+            elif not buffer.is_whole:
+                buffer.fill()
+
+    def _text_piece(self, data: bytes, line: int, wanted: Sequence[str]) -> Piece:
+        delimiter, text = self._form.delimiter, data
+        if b"\\" + delimiter in data or b"\\\n" in data or b"\\\r" in data:
+            respelled = {b"\n": b"\\n", b"\r": b"\\r", delimiter: b"\\x%02x" % delimiter[0]}
+            text = ESCAPE.sub(lambda match: respelled.get(match[0][1:], match[0]), data)
+        piece = self._piece(text, line, True, wanted)
+        piece.columns = {name: unescaped_column(column) for name, column in piece.columns.items()}
+        piece.records = lambda: _text_records(data, line, delimiter, self._width)
+        return piece
 
 
-def _whole(column: "pa.ChunkedArray") -> "pa.Array":
-    """Return a chunked column as one array."""
-    import pyarrow as pa
+def _whole_lines(data: bytes) -> int:
+    """Return the offset after the last line end that is not escaped."""
+    size = data.rfind(b"\n") + 1
+    while size > 1 and (len(data[: size - 1]) - len(data[: size - 1].rstrip(b"\\"))) % 2:
+        size = data.rfind(b"\n", 0, size - 1) + 1
+    return size
 
-    found = column.combine_chunks() if column.num_chunks != 1 else column.chunk(0)
-    return found.chunk(0) if isinstance(found, pa.ChunkedArray) else found
+
+def _text_records(data: bytes, line: int, delimiter: bytes, width: int) -> Iterator[Record]:
+    number = 0
+    for match in _TEXT_RECORD.finditer(data):
+        text = match[0].rstrip(b"\r\n")
+        if match[0] and (text or width == 1):
+            found = len(ESCAPE.sub(b"", text).split(delimiter))
+            yield Record(number if found == width else -1, line, found, text.decode(errors="replace"))
+            number += found == width
+        line += match[0].count(b"\n")
 
 
 def _are_plain(text: Any, marks: Any, form: CsvForm) -> bool:

@@ -23,6 +23,8 @@ NO_NAME = NO_OPTIONAL_NAME - TOLERATED
 """Lenient: the words that are no column or table even where the grammar demands one."""
 NO_FUNCTION = RESERVED - TOLERATED
 """Lenient: the same for functions, types, roles and options."""
+SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
+"""The values of a Boolean option."""
 
 _LOOKAHEAD_MAX = 8
 _SHOWN_CHARS_MAX = 200
@@ -226,3 +228,8 @@ class Cursor:
             if is_unknown and (close := difflib.get_close_matches(word, _OFTEN_MISSPELLED, 1, _SIMILARITY_MIN)):
                 return SqlSyntaxError(message, detail=detail, hint=f"did you mean {close[0]}?", position=self.position())
         return SqlSyntaxError(message, detail=detail, position=self.position())
+
+
+def repeated_option(position: int | None = None) -> SqlSyntaxError:
+    """Return the error for an option that a statement has twice."""
+    return SqlSyntaxError("conflicting or redundant options", position=position)

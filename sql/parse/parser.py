@@ -91,6 +91,11 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     key: object = None
 
     @property
+    def is_query_or_write(self) -> bool:
+        """Whether it is a query, INSERT, UPDATE, DELETE or MERGE."""
+        return isinstance(self.tree, exp.Expr)
+
+    @property
     def row_tree(self) -> exp.Expr | None:
         """The tree of a query or a change of rows, or of the query in CREATE TABLE … AS."""
         tree = self.tree

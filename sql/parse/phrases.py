@@ -4,7 +4,7 @@ from collections.abc import Container, Iterator
 from contextlib import contextmanager
 
 from dsdb.sql.errors import NumericOutOfRangeError, SqlSyntaxError
-from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, SWITCHES, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.text.characters import ascii_upper, is_digits
@@ -12,8 +12,6 @@ from dsdb.sql.text.keywords import RESERVED
 
 NO_ROLE = (NO_FUNCTION | {"ALL", "IN", "TO"}) - {"CURRENT_USER", "SESSION_USER"}
 """The words that stand for no role."""
-SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
-"""The values of a Boolean option."""
 NO_VALUE = RESERVED - SWITCHES.keys()
 """The words that are no value of an option."""
 
@@ -127,11 +125,6 @@ def switch_of(option: str, value: str) -> bool:
     if ascii_upper(value) not in SWITCHES:
         raise SqlSyntaxError(f"{option} requires a Boolean value")
     return SWITCHES[ascii_upper(value)]
-
-
-def repeated_option(position: int | None = None) -> SqlSyntaxError:
-    """Return the error for an option that a statement has twice."""
-    return SqlSyntaxError("conflicting or redundant options", position=position)
 
 
 def take_oid(parser: Parser) -> int:

@@ -13,7 +13,8 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.driver.named_tables import with_files
-from dsdb.files.predicate_pushdown import conditions_on, filter_of, tables_in
+from dsdb.files.predicate_pushdown import conditions_on, filter_of
+from dsdb.sql.parse.table_reads import tables_in
 
 COUNT = 200
 FIRST = datetime(2024, 1, 1)

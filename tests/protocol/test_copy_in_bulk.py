@@ -21,7 +21,7 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.writes import column_casts
 from dsdb.sql.execute.writes.column_casts import ColumnConverter
-from dsdb.sql.parse.transfer.copy_command import CopyFormat, parse_format
+from dsdb.sql.parse.transfer.copy_command import CopyFormat, parse_postgres_copy
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.types.bulk_parsing import has_bulk_parser, parse_in_bulk
 from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName
@@ -114,6 +114,10 @@ def test_columns_of_texts_are_parsed_as_single_texts_are(seed: int, monkeypatch:
             texts = [None if chance.random() < 0.2 else varied(chance.choice(examples), chance) for _ in range(chance.randint(1, 4))]
             zone = chance.choice(("UTC", "Europe/Berlin", "Asia/Kolkata"))
             assert outcome(converted, type_, texts, zone, 1) == outcome(converted, type_, texts, zone, NEVER), (type_, texts, zone)
+
+
+def parse_format(options: str, *, is_from: bool) -> CopyFormat:
+    return parse_postgres_copy(f"COPY t {'FROM STDIN' if is_from else 'TO STDOUT'} {options}").format
 
 
 def read_all(reader: RowReader | BinaryRowReader, data: bytes, cut: int) -> list[pa.RecordBatch]:

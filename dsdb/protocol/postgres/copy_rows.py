@@ -12,39 +12,34 @@ Invariants:
 """
 
 import codecs
-import io
 import re
 from collections.abc import Iterator, Sequence
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.csv
 
+from dsdb.protocol.delimited import CONTROL_CHARACTERS, END_LINE, has_character, split_columns, unescaped, unescaped_column
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.transfer.copy_command import ALL_COLUMNS, CopyFormat
-from dsdb.sql.parse.transfer.loads import DEFAULT_MARK
+from dsdb.sql.parse.transfer.copy_format import DEFAULT_MARK
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.array_format import repeated
 from dsdb.sql.types.encodings import decode_value
-from dsdb.storage.encoding.row_arrow import parts_of
 
 PART_BYTES = 1 << 20
 """Rows are parsed in parts of at least this size, because each costs some calls of Arrow."""
 LINE_BYTES_MAX = 64 << 20
 """No row that can be stored has a longer text.  A longer one probably lacks a quote."""
 
-_ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
-_ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{1,2})|([0-7]{1,3})|(.))", re.DOTALL)
 _LINE_END = r"(?:\r?\n|\r(?=[^\n]))"
 _END = b"\\."
-_END_LINE = re.compile(rb"^\\\.\r?$", re.MULTILINE)
 _DEFAULT = "\0"
 """A field that asks for its column's default.  No value has this character."""
 
 
-def _sign(character: str) -> str:
+def _literal(character: str) -> str:
     """Return a character as Python's and Arrow's regular expressions both read it."""
     return f"\\x{ord(character):02x}"
 
@@ -53,7 +48,7 @@ class _CsvGrammar:
     """The rows and fields of csv.  row: matches one with its end; rows: matches all that are complete."""
 
     def __init__(self, form: CopyFormat, columns: Sequence[str]) -> None:
-        delimiter, quote, escape = _sign(form.delimiter), _sign(form.quote), _sign(form.escape)
+        delimiter, quote, escape = _literal(form.delimiter), _literal(form.quote), _literal(form.escape)
         self._form = form
         # For each column: whether the text of NULL means NULL in quotes, and without.
         self._nulls = [
@@ -84,7 +79,7 @@ class _CsvGrammar:
 
     def values(self, fields: pa.Array) -> pa.Array:
         """Return the values of a column that Arrow has read."""
-        return fields
+        return fields.view(pa.string())
 
     def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
         """Return the values of a line."""
@@ -109,7 +104,7 @@ class _TextGrammar:
 
     def __init__(self, form: CopyFormat) -> None:
         self._form = form
-        line, delimiter = repeated(r"[^\\\r\n]++|\\."), _sign(form.delimiter)
+        line, delimiter = repeated(r"[^\\\r\n]++|\\."), _literal(form.delimiter)
         self.row = re.compile(f"({line})(\\r\\n|\\n|\\r|\\Z)", re.DOTALL)
         self.rows = re.compile(repeated(line + _LINE_END).encode(), re.DOTALL)
         self._field = re.compile(f"(?:\\A|{delimiter})((?:[^\\\\{delimiter}]++|\\\\.)*)", re.DOTALL)
@@ -122,15 +117,12 @@ class _TextGrammar:
         return b"\\" not in data or self._escaped_end.search(data.replace(b"\\\\", b"")) is None
 
     def values(self, fields: pa.Array) -> pa.Array:
-        """Return the values of a column that Arrow has read.  Raises ArrowInvalid for an unusual escape."""
-        if not _has_sign(fields, "\\"):
-            return fields
-        # No field has a NUL, so it can stand for an escaped backslash meanwhile.
-        for escape, value in (("\\", "\0"), *_ESCAPED.items()):
-            fields = pc.replace_substring(fields, f"\\{escape}", value) if _has_sign(fields, "\\") else fields
-        if _has_sign(fields, "\\"):
-            raise pa.ArrowInvalid("an unusual escape")
-        return pc.replace_substring(fields, "\0", "\\")
+        """Return the values of a column that Arrow has read.  Raises ArrowInvalid if an escape gives a NUL, or no UTF-8."""
+        if (values := unescaped_column(fields)) is fields:
+            return fields.view(pa.string())
+        if has_character(values, "\0"):
+            raise pa.ArrowInvalid("an escaped NUL")
+        return values.cast(pa.string())
 
     def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
         """Return the values of a line.  Raises CharacterError."""
@@ -138,13 +130,12 @@ class _TextGrammar:
         if self._form.default is not None and not is_header:
             found = [_DEFAULT if field == self._form.default else field for field in found]
         return [
-            None if field == self._form.null else decode_value(_ESCAPE.sub(_unescape, field.encode())) if "\\" in field else field
-            for field in found
+            None if field == self._form.null else decode_value(unescaped(field.encode())) if "\\" in field else field for field in found
         ]
 
     def without_end(self, data: bytes, *, is_last: bool) -> bytes:
         r"""Return the data up to the line `\.`, with which some clients end it."""
-        found = _END_LINE.search(data) if _END in data else None
+        found = END_LINE.search(data) if _END in data else None
         return data if found is None else data[: found.start()]
 
 
@@ -154,18 +145,6 @@ def _has_plain_lines(data: bytes) -> bool:
         return False
     is_end = np.frombuffer(data, np.uint8) == ord("\n")
     return not data.startswith((b"\n", b"\r")) and not (is_end[1:] & is_end[:-1]).any()
-
-
-def _has_sign(texts: pa.Array, sign: str) -> bool:
-    bounds, data = parts_of(texts.cast(pa.large_binary()))
-    return sign.encode() in data[bounds[0] : bounds[-1]].tobytes()
-
-
-def _unescape(match: re.Match[bytes]) -> bytes:
-    if match[1] or match[2]:
-        return bytes([int(match[1], 16) if match[1] else int(match[2], 8) & 0xFF])
-    letter = match[3].decode("latin-1")
-    return _ESCAPED.get(letter, letter).encode("latin-1")
 
 
 def _marked(value: str | None) -> str | None:
@@ -309,27 +288,11 @@ class RowReader:
         return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=self._schema)
 
     def _read_plain(self, data: bytes) -> pa.RecordBatch | None:
-        """Raises ArrowInvalid for a row of another width, and for an unusual escape."""
-        form, self._ends_with_return = self._format, False
-        table = pyarrow.csv.read_csv(
-            # Without a line end, Arrow takes an empty last field for quoted if the one before is.
-            io.BytesIO(data if data.endswith(b"\n") else data + b"\n"),
-            pyarrow.csv.ReadOptions(
-                column_names=self._schema.names, skip_rows_after_names=int(self._has_header), block_size=len(data) + 2, use_threads=False
-            ),
-            pyarrow.csv.ParseOptions(
-                delimiter=form.delimiter,
-                quote_char=form.is_csv and form.quote,
-                double_quote=form.is_csv,
-                newlines_in_values=form.is_csv,
-                ignore_empty_lines=False,
-            ),
-            pyarrow.csv.ConvertOptions(
-                column_types=self._schema, null_values=[form.null], strings_can_be_null=True, quoted_strings_can_be_null=False
-            ),
-        )
-        (batch,) = table.combine_chunks().to_batches() or [None]
-        return None if batch is None else pa.RecordBatch.from_arrays(list(map(self._grammar.values, batch.columns)), schema=self._schema)
+        """Split valid UTF-8 by Arrow.  Raises ArrowInvalid for a row of another width, and for an invalid escape."""
+        form, names, self._ends_with_return = self._format, self._schema.names, False
+        columns = split_columns(data, names, names, form.delimiter, form.quote * form.is_csv, form.null, has_header=self._has_header)
+        batch = pa.RecordBatch.from_arrays(list(map(self._grammar.values, columns.values())), schema=self._schema)
+        return batch if batch.num_rows else None
 
     def _check_header(self, names: Sequence[str | None]) -> None:
         if len(names) != len(self._columns):
@@ -346,10 +309,10 @@ class RowWriter:
     def __init__(self, form: CopyFormat, columns: Sequence[str]) -> None:
         """Raises InvalidColumnReferenceError if FORCE_QUOTE names another column."""
         self._form, self._columns = form, columns
-        self._forced = [True] * len(columns) if form.quotes_all else _named("FORCE_QUOTE", form.force_quote, columns)
-        signs = f"\\r\\n{_sign(form.quote)}" if form.is_csv else r"\\\x08\f\n\r\t\v"
-        self._special = re.compile(f"[{signs}{_sign(form.delimiter)}]")
-        self._names = {value: f"\\{name}" for name, value in _ESCAPED.items()}
+        self._forced = _named("FORCE_QUOTE", form.force_quote, columns)
+        characters = f"\\r\\n{_literal(form.quote)}" if form.is_csv else r"\\\x08\f\n\r\t\v"
+        self._special = re.compile(f"[{characters}{_literal(form.delimiter)}]")
+        self._names = {value: f"\\{name}" for name, value in CONTROL_CHARACTERS.items()}
 
     def header(self) -> bytes:
         """Return the line with the names of the columns."""
@@ -367,20 +330,20 @@ class RowWriter:
         return pc.binary_join_element_wise(joined, "\n", "")
 
     def _all_escaped(self, texts: pa.Array) -> pa.Array:
-        for sign in dict.fromkeys(("\\", *self._names, self._form.delimiter)):
-            if _has_sign(texts, sign):
-                texts = pc.replace_substring(texts, sign, self._names.get(sign, f"\\{sign}"))
+        for character in dict.fromkeys(("\\", *self._names, self._form.delimiter)):
+            if has_character(texts, character):
+                texts = pc.replace_substring(texts, character, self._names.get(character, f"\\{character}"))
         return texts
 
     def _all_quoted(self, texts: pa.Array, is_forced: bool) -> pa.Array:
         form, inner = self._form, texts
         needs_quotes = pc.is_in(texts, pa.array([form.null, "\\."] if len(self._columns) == 1 else [form.null]))
-        if any(_has_sign(texts, sign) for sign in ("\r", "\n", form.quote, form.delimiter)):
+        if any(has_character(texts, character) for character in ("\r", "\n", form.quote, form.delimiter)):
             needs_quotes = pc.or_(needs_quotes, pc.match_substring_regex(texts, self._special.pattern))
         if not is_forced and not needs_quotes.true_count:
             return texts
-        for sign in dict.fromkeys((form.escape, form.quote)):
-            inner = pc.replace_substring(inner, sign, form.escape + sign) if _has_sign(inner, sign) else inner
+        for character in dict.fromkeys((form.escape, form.quote)):
+            inner = pc.replace_substring(inner, character, form.escape + character) if has_character(inner, character) else inner
         quoted = pc.binary_join_element_wise(form.quote, inner, form.quote, "")
         return quoted if is_forced else pc.if_else(needs_quotes, quoted, texts)
 

@@ -13,7 +13,8 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidNameError, InvalidParameterError, SqlError, SqlSyntaxError
-from dsdb.sql.parse.phrases import repeated_option, switch_of
+from dsdb.sql.parse.cursor import repeated_option
+from dsdb.sql.parse.phrases import switch_of
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.pg_lsn import lsn_number
 

@@ -7,7 +7,6 @@ even one that fails, or the next Query.
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.protocol.postgres.values import NAME_TYPE_IDS, sql_type
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
@@ -19,8 +18,6 @@ from dsdb.sql.parse.transfer.copy_command import CopyCommand
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.prepared import PREPARED_MAX
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
-
-_PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete, exp.Merge)
 
 
 class Prepared:
@@ -53,7 +50,7 @@ class Prepared:
     @property
     def is_planned(self) -> bool:
         """Whether PostgreSQL checks its names and types at Parse, and not only when it runs."""
-        return isinstance(self.statement, ParsedStatement) and isinstance(self.statement.tree, _PLANNED)
+        return isinstance(self.statement, ParsedStatement) and self.statement.is_query_or_write
 
 
 class PreparedStatements:

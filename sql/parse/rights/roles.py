@@ -5,9 +5,9 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.cursor import NO_NAME
+from dsdb.sql.parse.cursor import NO_NAME, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import NO_ROLE, repeated_option, take_cascade, take_roles, take_signed
+from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_roles, take_signed
 from dsdb.sql.parse.session.settings import SetStatement, take_setting_clause
 
 _FLAGS = {

@@ -7,10 +7,10 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
-from dsdb.sql.parse.cursor import NO_NAME
+from dsdb.sql.parse.cursor import NO_NAME, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName
-from dsdb.sql.parse.phrases import NO_ROLE, repeated_option, switch_of, take_as_of, take_text, take_value
+from dsdb.sql.parse.phrases import NO_ROLE, switch_of, take_as_of, take_text, take_value
 from dsdb.sql.parse.rights.roles import AlterRoleStatement
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.session.settings import take_setting_clause

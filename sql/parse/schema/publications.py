@@ -10,10 +10,10 @@ Not here: DROP, COMMENT ON, RENAME TO and OWNER TO (`objects`).
 import msgspec
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.cursor import NO_NAME, TableName
+from dsdb.sql.parse.cursor import NO_NAME, TableName, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName
-from dsdb.sql.parse.phrases import repeated_option, take_relation, take_value
+from dsdb.sql.parse.phrases import take_relation, take_value
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.trees import ParseTree
 

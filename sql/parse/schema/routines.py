@@ -13,10 +13,10 @@ import msgspec
 
 from dsdb.sql.catalog.code.routines import ArgumentMode
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidFunctionDefinitionError, InvalidParameterError, SqlSyntaxError
-from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, TableName, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, take_arguments, take_signature_type
-from dsdb.sql.parse.phrases import repeated_option, take_number, take_text
+from dsdb.sql.parse.phrases import take_number, take_text
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.session.settings import SetStatement, take_setting_clause
 

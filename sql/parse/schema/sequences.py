@@ -3,9 +3,9 @@
 import msgspec
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.cursor import TableName
+from dsdb.sql.parse.cursor import TableName, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import is_number, is_string, repeated_option, take_dotted, take_signed
+from dsdb.sql.parse.phrases import is_number, is_string, take_dotted, take_signed
 from dsdb.sql.parse.schema.storage import Persistence
 
 

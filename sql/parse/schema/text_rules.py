@@ -8,10 +8,10 @@ ALTER TEXT SEARCH CONFIGURATION name  {ADD | ALTER} MAPPING FOR type, … WITH d
 """
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.cursor import TableName
+from dsdb.sql.parse.cursor import TableName, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import CONFIGURATION, ObjectName
-from dsdb.sql.parse.phrases import is_string, repeated_option
+from dsdb.sql.parse.phrases import is_string
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.schema.storage import take_parameters
 

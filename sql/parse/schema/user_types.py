@@ -11,10 +11,10 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
+from dsdb.sql.parse.cursor import NO_FUNCTION, TableName, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName
-from dsdb.sql.parse.phrases import repeated_option, take_cascade, take_collation
+from dsdb.sql.parse.phrases import take_cascade, take_collation
 from dsdb.sql.parse.schema.objects import Definition
 
 _RANGE_NAMES = ("subtype_opclass", "collation", "subtype_diff", "multirange_type_name")

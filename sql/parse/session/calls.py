@@ -7,8 +7,9 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.parse.cursor import repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import repeated_option, take_before_name, take_text
+from dsdb.sql.parse.phrases import take_before_name, take_text
 
 
 class CallStatement(msgspec.Struct, frozen=True):

@@ -5,9 +5,9 @@ from enum import Enum
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
-from dsdb.sql.parse.cursor import NO_FUNCTION
+from dsdb.sql.parse.cursor import NO_FUNCTION, SWITCHES
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import SWITCHES, take_before_name, take_dotted, take_text, take_value
+from dsdb.sql.parse.phrases import take_before_name, take_dotted, take_text, take_value
 from dsdb.sql.parse.session.transactions import TransactionStatement, parse_set_transaction
 from dsdb.sql.text.keywords import word_set
 from dsdb.sql.text.names import quoted_name

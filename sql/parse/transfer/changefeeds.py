@@ -7,9 +7,9 @@ DROP CHANGEFEED [IF EXISTS] name
 
 import msgspec
 
-from dsdb.sql.parse.cursor import TableName
+from dsdb.sql.parse.cursor import TableName, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import hinting_at, repeated_option
+from dsdb.sql.parse.phrases import hinting_at
 
 _FORMS = {
     "CREATE": "CREATE CHANGEFEED name FOR TABLE name INTO 'path or URL' [WITH (option 'value', ...)]",

@@ -1,83 +1,78 @@
-"""Parses COPY as PostgreSQL's clients send it: rows as text, as csv or in binary, to and from the client.
+"""Parses COPY, for nodes and for our driver.  All forms begin alike, and differ in their files and options.
 
-    COPY t [(a, b)] FROM STDIN [[WITH] (FORMAT csv, HEADER)]
-    COPY t [(a, b)] | (SELECT …) TO STDOUT [[WITH] CSV HEADER]
+    COPY t [(a, b)] FROM … | COPY t [(a, b)] TO … | COPY (SELECT …) TO …               `take_head`
 
-Not here: the form that a node runs, whose rows are Arrow (`loads`).
+    … STDIN | STDOUT [[WITH] (FORMAT csv, HEADER) | [WITH] CSV HEADER]                 PostgreSQL's clients send this to a node
+    … STDIN | STDOUT | 'file', with the options of `dsdb.files.options`                our driver runs this itself; also IMPORT INTO t FROM
+    … STDIN, with Arrow rows                                                           both become this, which the executor runs (`loads`)
+
+Invariants:
+- This module does not load sqlglot, which would take a client longer than most loads.  A query is parsed when it runs.
+
+Not here: the meaning of PostgreSQL's options (`copy_format`).
 """
 
 import re
-from collections.abc import Iterator
-from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
-from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import SWITCHES, is_string, repeated_option, take_text
-from dsdb.sql.parse.tokenizer import tokenize
-from dsdb.sql.parse.transfer.loads import VERBOSITIES, ValueOptions
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.parse.cursor import SWITCHES, Cursor, TableName, repeated_option
+from dsdb.sql.parse.tokenizer import TokenKind, tokenize
+from dsdb.sql.parse.transfer.copy_format import ALL_COLUMNS, COLUMN_OPTIONS, CopyFormat, CopyOptions, OptionValue, format_of
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.scanner import statement_spans
-from dsdb.sql.types.encodings import python_encoding
 
 _COPY = re.compile(r"copy(?![\w$])", re.IGNORECASE)
 _TEXTS = frozenset({"DELIMITER", "NULL", "QUOTE", "ESCAPE", "ENCODING"})
-_NEWER_TEXTS = frozenset({"DEFAULT", "ON_ERROR", "LOG_VERBOSITY"})
-"""Only the form in parentheses has these."""
-ALL_COLUMNS = ("",)
-"""Stands for `*` in a list of columns."""
-_LISTS = frozenset({"FORCE_QUOTE", "FORCE_NULL", "FORCE_NOT_NULL"})
-_Value: TypeAlias = str | bool | tuple[str, ...]
-_Options: TypeAlias = dict[str, _Value]
-_FILE_HINT = "psql's \\copy reads and writes files of the client."
+_LISTED_TEXTS = _TEXTS | {"FORMAT", "DEFAULT", "ON_ERROR", "LOG_VERBOSITY"}
+"""The options with a text in the form without parentheses, and in that with them."""
+_CLIENT_SWITCHES = frozenset({"HEADER", "FREEZE", "RESUMABLE", "UPSERT", "IGNORE_EXTRA"})
+_POSTGRES_ONLY = frozenset({"FORCE", *COLUMN_OPTIONS, "DEFAULT", "ON_ERROR", "LOG_VERBOSITY", "REJECT_LIMIT"})
+"""With one of these or HEADER MATCH, our driver reads all options as PostgreSQL does, and takes its defaults."""
+_QUOTED = (TokenKind.STRING, TokenKind.QUOTED_NAME)
 
 
-class CopyFormat(msgspec.Struct, frozen=True, kw_only=True):
-    """How rows are written: as text, as csv, or in binary.
+class CopyHead(msgspec.Struct, frozen=True):
+    """What a COPY copies.  name: the table, () for a query; columns: () for all; query: the text in parentheses."""
 
-    null: the spelling of NULL; encoding: Python's name of it; matches_header: the header must name the columns.  Only in csv: quote,
-    escape, and the columns of FORCE_QUOTE (quotes_all: `*`), FORCE_NULL and FORCE_NOT_NULL.  default: the spelling of a column's default.
-    """
-
-    is_binary: bool = False
-    is_csv: bool = False
-    delimiter: str = "\t"
-    null: str = "\\N"
-    has_header: bool = False
-    quote: str = '"'
-    escape: str = '"'
-    encoding: str = "utf-8"
-    names_encoding: bool = False
-    """Whether the statement has ENCODING.  Otherwise that of the client counts."""
-    matches_header: bool = False
-    force_quote: tuple[str, ...] = ()
-    quotes_all: bool = False
-    force_null: tuple[str, ...] = ()
-    not_null: tuple[str, ...] = ()
-    default: str | None = None
-    values: ValueOptions = ValueOptions()
-
-
-class CopyCommand(msgspec.Struct, frozen=True, kw_only=True):
-    """A parsed COPY.  table: as written in SQL, "" for a query; columns: () for all; query: the text in parentheses."""
-
-    table: str
+    name: TableName
     columns: tuple[str, ...]
     query: str
     is_from: bool
-    format: CopyFormat
+
+    @property
+    def table(self) -> str:
+        """The table as SQL text."""
+        return ".".join(map(quoted_name, self.name))
 
     @property
     def selection(self) -> str:
-        """Return the query whose rows have the columns to copy."""
+        """The query whose rows have the columns to copy."""
         return self.query or f"SELECT {', '.join(map(quoted_name, self.columns)) or '*'} FROM {self.table}"
+
+
+class CopyCommand(CopyHead, frozen=True):
+    """A COPY of one of PostgreSQL's clients."""
+
+    format: CopyFormat
 
     @property
     def statement(self) -> str:
-        """Return the text of the COPY … FROM STDIN that a node runs."""
+        """The text of the COPY … FROM STDIN that the executor runs."""
         columns = f" ({', '.join(map(quoted_name, self.columns))})" if self.columns else ""
         return f"COPY {self.table}{columns} FROM STDIN{self.format.values}"
+
+
+class DriverCopy(CopyHead, frozen=True):
+    """A COPY or IMPORT that our driver runs.
+
+    file: None for STDIN and STDOUT.  options: by name in lower case.  format: instead of those, if some options are PostgreSQL's alone.
+    """
+
+    file: str | None
+    options: dict[str, str]
+    format: CopyFormat | None = None
 
 
 def split_copies(text: str) -> list[CopyCommand | str] | None:
@@ -91,191 +86,159 @@ def split_copies(text: str) -> list[CopyCommand | str] | None:
     begin = 0
     for start, end in statement_spans(text):
         if _COPY.match(text, start):
-            own = " " * start + text[start:end]
-            parts += [" " * begin + text[begin:start], _parse(Parser(tokenize(own), own))]
+            parts += [" " * begin + text[begin:start], parse_postgres_copy(" " * start + text[start:end])]
             begin = end
     parts.append(" " * begin + text[begin:])
     return [part for part in parts if not isinstance(part, str) or next(statement_spans(part), None)] if begin else None
 
 
-def _parse(parser: Parser) -> CopyCommand:
-    parser.expect("COPY")
-    table, query, columns = "", "", tuple[str, ...]()
-    if parser.peek() == "(":
-        # The query is parsed when it runs.
-        begin, depth = parser.index, 0
-        while parser.peek() and (depth or parser.index == begin):
-            depth += {"(": 1, ")": -1}.get(parser.peek(), 0)
-            parser.index += 1
-        query = parser.text_from(begin)[1:-1]
-    else:
-        table, columns = ".".join(map(quoted_name, parser.name())), parser.columns()
-    is_from = bool(table) and parser.take("FROM")
-    if not is_from:
-        parser.expect("TO")
-    if parser.peek() == "PROGRAM" or is_string(parser):
-        raise FeatureNotSupportedError("a node neither reads nor writes files for COPY", hint=_FILE_HINT)
-    parser.expect("STDIN" if is_from else "STDOUT")
-    return CopyCommand(table=table, columns=columns, query=query, is_from=is_from, format=_parse_format(parser, is_from=is_from))
+def parse_postgres_copy(sql: str) -> CopyCommand:
+    """Parse one COPY of PostgreSQL's clients.  Raises as `split_copies` does."""
+    cursor = Cursor(tokenize(sql), sql)
+    cursor.expect("COPY")
+    head = take_head(cursor)
+    if cursor.peek() == "PROGRAM" or cursor.kind() is TokenKind.STRING:
+        hint = "psql's \\copy reads and writes files of the client."
+        raise FeatureNotSupportedError("a node neither reads nor writes files for COPY", hint=hint)
+    cursor.expect("STDIN" if head.is_from else "STDOUT")
+    cursor.take("WITH")
+    return CopyCommand(head.name, head.columns, head.query, head.is_from, _take_format(cursor, is_from=head.is_from))
 
 
-def parse_format(options: str, *, is_from: bool) -> CopyFormat:
-    """Parse the options of a COPY.  Raises as `split_copies` does."""
-    return _parse_format(Parser(tokenize(options), options), is_from=is_from)
+def parse_driver_copy(sql: str) -> DriverCopy:
+    """Parse a COPY or IMPORT INTO for our driver.  Raises as `split_copies` does."""
+    tokens = tokenize(sql, checks_numbers=False)
+    cursor = Cursor(tokens[:-1] if tokens and tokens[-1].word == ";" else tokens, sql)
+    if not (is_import := cursor.take("IMPORT", "INTO")):
+        cursor.expect("COPY")
+    head = take_head(cursor)
+    file = cursor.string() if cursor.kind() is TokenKind.STRING else None
+    if file is None and not cursor.take("STDIN" if head.is_from else "STDOUT"):
+        raise cursor.error("COPY is FROM a file or STDIN, and TO a file or TO STDOUT.")
+    cursor.take("WITH")
+    begin, fields = cursor.index, (head.name, head.columns, head.query, head.is_from)
+    if (options := _take_driver_options(cursor, is_import=is_import)) is not None:
+        return DriverCopy(*fields, file, {"resumable": "true", **options} if is_import else options)
+    cursor.index = begin
+    return DriverCopy(*fields, file, {}, _take_format(cursor, is_from=head.is_from))
 
 
-def _parse_format(parser: Parser, *, is_from: bool) -> CopyFormat:
-    parser.take("WITH")
-    found: _Options = {}
-    for name, value in _listed_options(parser) if parser.take("(") else _plain_options(parser):
+def take_head(cursor: Cursor) -> CopyHead:
+    """Take what follows the word COPY, up to and with FROM or TO."""
+    if cursor.peek() != "(":
+        return CopyHead(cursor.name(), cursor.columns(), "", cursor.expect_one("FROM", "TO") == "FROM")
+    begin, depth = cursor.index, 0
+    while cursor.peek() and (depth or cursor.index == begin):
+        depth += {"(": 1, ")": -1}.get(cursor.peek(), 0)
+        cursor.index += 1
+    query = cursor.text_from(begin)[1:-1]
+    if not cursor.take("TO"):
+        raise cursor.error("Rows are copied FROM a file into a table, not a query." if cursor.peek() == "FROM" else None)
+    return CopyHead((), (), query, is_from=False)
+
+
+# ---- PostgreSQL's options ----
+
+
+def _take_format(cursor: Cursor, *, is_from: bool) -> CopyFormat:
+    found: CopyOptions = {}
+
+    def take_option(*, is_listed: bool = True) -> None:
+        name, value = _listed_option(cursor) if is_listed else _plain_option(cursor)
         if name in found:
             raise repeated_option()
         found[name] = value
-    if parser.peek() == "WHERE":
+
+    if cursor.peek() == "(":
+        cursor.wrapped_list(take_option)
+    else:
+        while cursor.peek() not in ("", "WHERE"):
+            take_option(is_listed=False)
+    if cursor.peek() == "WHERE":
         if not is_from:
             raise SqlSyntaxError("WHERE clause not allowed with COPY TO", hint="Write COPY (SELECT ... WHERE ...) TO.")
         raise FeatureNotSupportedError("COPY ... WHERE is not supported", hint="Copy into a temporary table, and insert from there.")
-    parser.end()
+    cursor.end()
     # Loaded rows need no later vacuum, so FREEZE has nothing to do.
     found.pop("FREEZE", None)
-    return _format(found, is_from=is_from)
+    return format_of(found, is_from=is_from)
 
 
-def _listed_options(parser: Parser) -> Iterator[tuple[str, _Value]]:
-    while True:
-        name = parser.word().upper()
-        if name == "FORMAT" or name in _TEXTS or name in _NEWER_TEXTS:
-            yield name, take_text(parser, ())
-        elif name == "REJECT_LIMIT":
-            yield name, parser.take_one("-") + str(parser.integer())
-        elif name in ("FORCE_NULL", "FORCE_NOT_NULL") and parser.take("*"):
-            yield name, ALL_COLUMNS
-        elif name in ("HEADER", "FREEZE"):
-            yield name, _switch(parser, name)
-        elif name == "FORCE_QUOTE" and parser.take("*"):
-            yield name, True
-        elif name in _LISTS:
-            yield name, tuple(parser.wrapped_list(parser.word))
-        else:
-            raise SqlSyntaxError(f'option "{name.lower()}" not recognized')
-        if parser.take(")"):
-            return
-        parser.expect(",")
-
-
-def _switch(parser: Parser, name: str) -> bool | str:
-    if parser.peek() in (",", ")", ""):
-        return True
-    value = parser.peek_value()
+def _listed_option(cursor: Cursor) -> tuple[str, OptionValue]:
+    name = cursor.word().upper()
+    if name in _LISTED_TEXTS:
+        return name, cursor.string() if cursor.kind() is TokenKind.STRING else cursor.word()
+    if name == "REJECT_LIMIT":
+        return name, cursor.take_one("-") + str(cursor.integer())
+    if name in COLUMN_OPTIONS:
+        return name, ALL_COLUMNS if cursor.take("*") else tuple(cursor.wrapped_list(cursor.word))
+    if name not in ("HEADER", "FREEZE"):
+        raise SqlSyntaxError(f'option "{name.lower()}" not recognized')
+    if cursor.peek() in (",", ")", ""):
+        return name, True
+    value = cursor.peek_value()
     if value not in SWITCHES and (name, value) != ("HEADER", "MATCH"):
         raise SqlSyntaxError(f"{name.lower()} requires a Boolean value" + (' or "match"' if name == "HEADER" else ""))
-    parser.index += 1
-    return SWITCHES.get(value, value)
+    cursor.index += 1
+    return name, SWITCHES.get(value, value)
 
 
-def _plain_options(parser: Parser) -> Iterator[tuple[str, _Value]]:
-    """Parse the older form: DELIMITER AS ';' CSV HEADER FORCE NOT NULL a, b."""
-    while (name := parser.peek()) not in ("", "WHERE"):
-        if parser.take("CSV") or parser.take("BINARY"):
-            yield "FORMAT", name
-        elif parser.take("HEADER") or parser.take("FREEZE"):
-            yield name, True
-        elif name in _TEXTS:
-            parser.take(name)
-            parser.take("AS")
-            yield name, parser.string()
+def _plain_option(cursor: Cursor) -> tuple[str, OptionValue]:
+    """Take an option of the older form: DELIMITER AS ';' CSV HEADER FORCE NOT NULL a, b."""
+    if name := cursor.take_one("CSV", "BINARY"):
+        return "FORMAT", name
+    if name := cursor.take_one("HEADER", "FREEZE"):
+        return name, True
+    if name := cursor.take_one(*_TEXTS):
+        cursor.take("AS")
+        return name, cursor.string()
+    for name in COLUMN_OPTIONS:
+        if cursor.take(*name.split("_")):
+            return name, ALL_COLUMNS if name == "FORCE_QUOTE" and cursor.take("*") else tuple(cursor.listed(cursor.word))
+    raise cursor.error()
+
+
+# ---- The driver's options ----
+
+
+def _take_driver_options(cursor: Cursor, *, is_import: bool) -> dict[str, str] | None:
+    """Take options of any name, in parentheses or not.  Commas are optional, as are AS or `=` before a value, and its quotes.
+
+    Return None at an option that only PostgreSQL has.
+    """
+    is_listed, found = cursor.take("("), dict[str, str]()
+    while cursor.peek() not in ("", ")"):
+        if found and cursor.take(","):
+            continue
+        name = cursor.word().upper()
+        if not is_import and (name in _POSTGRES_ONLY or (name, cursor.peek_value()) == ("HEADER", "MATCH")):
+            return None
+        if name in ("CSV", "TEXT", "BINARY") and not is_listed:
+            name, value = "FORMAT", name
         else:
-            listed = next((option for option in sorted(_LISTS) if parser.take(*option.split("_"))), None)
-            if listed is None:
-                raise parser.error()
-            yield listed, (listed == "FORCE_QUOTE" and parser.take("*")) or tuple(parser.listed(parser.word))
-
-
-def _format(options: _Options, *, is_from: bool) -> CopyFormat:
-    name = str(options.get("FORMAT", "text")).lower()
-    if name not in ("text", "csv", "binary"):
-        raise InvalidParameterError(f'COPY format "{name}" not recognized', hint="Use csv, text or binary.")
-    encoding = python_encoding(str(options.get("ENCODING", "utf8")))
-    if encoding is None:
-        raise InvalidParameterError('argument to option "encoding" must be a valid encoding name')
-    values = _value_options(options, is_from=is_from)
-    if name == "binary":
-        harmless = {"FORMAT", "ENCODING", "LOG_VERBOSITY", *(() if values.skips_rows else ("ON_ERROR",))}
-        if others := sorted(option for option in options.keys() - harmless if options[option] is not False):
-            raise SqlSyntaxError(f"cannot specify {others[0]} in BINARY mode")
-        if encoding != "utf-8":
-            raise FeatureNotSupportedError("the texts of a binary COPY are UTF-8")
-        return CopyFormat(is_binary=True)
-    is_csv = name == "csv"
-    _check_use(options, is_csv=is_csv, is_from=is_from)
-    quote, lists = str(options.get("QUOTE", '"')), {option: value for option, value in options.items() if isinstance(value, tuple)}
-    found = CopyFormat(
-        is_csv=is_csv,
-        delimiter=str(options.get("DELIMITER", "," if is_csv else "\t")),
-        null=str(options.get("NULL", "" if is_csv else "\\N")),
-        has_header=bool(options.get("HEADER", False)),
-        quote=quote,
-        escape=str(options.get("ESCAPE", quote)),
-        encoding=encoding,
-        names_encoding="ENCODING" in options,
-        matches_header=options.get("HEADER") == "MATCH",
-        force_quote=lists.get("FORCE_QUOTE", ()),
-        quotes_all=options.get("FORCE_QUOTE") is True,
-        force_null=lists.get("FORCE_NULL", ()),
-        not_null=lists.get("FORCE_NOT_NULL", ()),
-        default=str(options["DEFAULT"]) if values.has_defaults else None,
-        values=values,
-    )
-    _check_signs(found)
+            value = _driver_value(cursor, name)
+        if name.lower() in found:
+            raise SqlSyntaxError(f"the option {name} is there twice")
+        found[name.lower()] = value.lower() if name == "FORMAT" else value
+    if is_listed:
+        cursor.expect(")")
+    cursor.end()
     return found
 
 
-def _value_options(options: _Options, *, is_from: bool) -> ValueOptions:
-    action, verbosity = str(options.get("ON_ERROR", "stop")).lower(), str(options.get("LOG_VERBOSITY", "default")).lower()
-    most = int(str(options.get("REJECT_LIMIT", 0)))
-    if not is_from and "ON_ERROR" in options:
-        raise InvalidParameterError("COPY ON_ERROR cannot be used with COPY TO")
-    if not is_from and "DEFAULT" in options:
-        raise FeatureNotSupportedError("COPY DEFAULT cannot be used with COPY TO")
-    if action not in ("stop", "ignore"):
-        raise InvalidParameterError(f'COPY ON_ERROR "{action}" not recognized', hint="Use stop or ignore.")
-    if verbosity.upper() not in VERBOSITIES:
-        raise InvalidParameterError(f'COPY LOG_VERBOSITY "{verbosity}" not recognized', hint="Use default, verbose or silent.")
-    if "REJECT_LIMIT" in options and most <= 0:
-        raise InvalidParameterError(f"REJECT_LIMIT ({most}) must be greater than zero")
-    if most and action != "ignore":
-        raise InvalidParameterError("COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE")
-    return ValueOptions(skips_rows=action == "ignore", rejects_max=most, verbosity=verbosity, has_defaults="DEFAULT" in options)
-
-
-def _check_use(options: _Options, *, is_csv: bool, is_from: bool) -> None:
-    for option in sorted(options.keys() & {"QUOTE", "ESCAPE", *_LISTS}):
-        words = option.lower().replace("_", " ")
-        if not is_csv:
-            raise FeatureNotSupportedError(f"COPY {words} available only in CSV mode")
-        if option in _LISTS and is_from == (option == "FORCE_QUOTE"):
-            raise FeatureNotSupportedError(f"COPY {words} only available using COPY {'TO' if is_from else 'FROM'}")
-    if options.get("HEADER") == "MATCH" and not is_from:
-        raise FeatureNotSupportedError('cannot use "match" with HEADER in COPY TO')
-
-
-def _check_signs(form: CopyFormat) -> None:
-    for what, character in (("delimiter", form.delimiter), ("quote", form.quote), ("escape", form.escape)):
-        if len(character.encode()) != 1:
-            raise FeatureNotSupportedError(f"COPY {what} must be a single one-byte character")
-        if character in "\r\n":
-            raise InvalidParameterError(f"COPY {what} cannot be newline or carriage return")
-    if "\r" in form.null or "\n" in form.null:
-        raise InvalidParameterError("COPY null representation cannot use newline or carriage return")
-    if not form.is_csv and form.delimiter in "\\.abcdefghijklmnopqrstuvwxyz0123456789":
-        raise InvalidParameterError(f'COPY delimiter cannot be "{form.delimiter}"')
-    if form.is_csv and form.delimiter == form.quote:
-        raise InvalidParameterError("COPY delimiter and quote must be different")
-    if form.delimiter in form.null or (form.is_csv and form.quote in form.null):
-        raise FeatureNotSupportedError("COPY delimiter and quote must not appear in the NULL specification")
-    if form.default is None:
-        return
-    if "\r" in form.default or "\n" in form.default:
-        raise InvalidParameterError("COPY default representation cannot use newline or carriage return")
-    if form.default == form.null or form.delimiter in form.default or (form.is_csv and form.quote in form.default):
-        raise FeatureNotSupportedError("the DEFAULT specification must differ from that of NULL, and have neither delimiter nor quote")
+def _driver_value(cursor: Cursor, name: str) -> str:
+    """Take the value of an option; "true" for a switch without one.  A value without quotes, such as utf-16le, ends at a blank."""
+    cursor.take_one("AS", "=")
+    if name in _CLIENT_SWITCHES and cursor.peek_value() not in SWITCHES:
+        return "true"
+    if cursor.peek() in ("", ",", "(", ")"):
+        raise SqlSyntaxError(f"the option {name} has no value")
+    first = cursor.tokens[cursor.index]
+    cursor.index += 1
+    if first.kind in _QUOTED:
+        return first.text
+    end = first.end + 1
+    while cursor.peek() not in ("", ",", "(", ")") and cursor.kind() not in _QUOTED and cursor.tokens[cursor.index].start == end:
+        end = cursor.tokens[cursor.index].end + 1
+        cursor.index += 1
+    return cursor.sql[first.start : end].removeprefix("=")  # `=|` is one token

@@ -20,31 +20,11 @@ import msgspec
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.transfer.copy_command import take_head
+from dsdb.sql.parse.transfer.copy_format import VERBOSITIES, ValueOptions
 
 _CLIENT_HINT = "Use dsdb sql, dsdb import, dsdb export or cursor.copy, which read and write files on the client."
 """Hint of the errors for statements that name files."""
-
-
-VERBOSITIES = ("DEFAULT", "VERBOSE", "SILENT")
-DEFAULT_MARK = "\x01"
-"""With DEFAULT, the text that stands for a column's default.  A value that begins with this character is sent with one more."""
-
-
-class ValueOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """PostgreSQL's options for single values.
-
-    skips_rows: ON_ERROR ignore; rejects_max: REJECT_LIMIT, 0 for none; verbosity: LOG_VERBOSITY; has_defaults: DEFAULT_MARK may come.
-    """
-
-    skips_rows: bool = False
-    rejects_max: int = 0
-    verbosity: str = "default"
-    has_defaults: bool = False
-
-    def __str__(self) -> str:
-        """Return the clause that a node reads, with a blank before it; nothing if no option is set."""
-        words = f" SKIP {self.rejects_max} {self.verbosity}" * self.skips_rows + " DEFAULT" * self.has_defaults
-        return words and f" VALUES{words}"
 
 
 class CopyStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,12 +61,10 @@ class ImportStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 def parse_copy(parser: Parser) -> CopyStatement:
     """Parse the words after COPY.  Raises SqlSyntaxError, FeatureNotSupportedError (for files, TO and other formats)."""
-    if parser.peek() == "(":
-        raise FeatureNotSupportedError("only clients run COPY (query) TO ...", hint=_CLIENT_HINT)
-    table, columns = parser.name(), parser.columns()
-    if parser.take("TO"):
-        raise FeatureNotSupportedError("only clients run COPY ... TO ...", hint=_CLIENT_HINT)
-    parser.expect("FROM")
+    head = take_head(parser)
+    table, columns = head.name, head.columns
+    if not head.is_from:
+        raise FeatureNotSupportedError(f"only clients run COPY {'...' if table else '(query)'} TO ...", hint=_CLIENT_HINT)
     if not parser.take("STDIN"):
         raise FeatureNotSupportedError("a node cannot read files for COPY", hint=_CLIENT_HINT)
     if parser.take("VALUES"):

@@ -11,9 +11,9 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME
+from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import NO_ROLE, repeated_option, take_cascade, take_value
+from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_value
 
 
 class SubscriptionStatement(msgspec.Struct, frozen=True, kw_only=True):
