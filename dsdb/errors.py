@@ -151,4 +151,4 @@ def translating_sql_errors() -> Iterator[None]:
     try:
         yield
     except SqlError as error:
-        raise error_of(error.sqlstate, error.message, detail=error.detail, hint=error.hint) from None
+        raise error_of(error.sqlstate, error.message, detail=error.detail, hint=error.hint, position=error.position) from None

@@ -30,7 +30,7 @@ from dsdb.backup.folder import LOCK_FILE, PARTIAL_FILES, BackupFolder
 from dsdb.backup.threads import check_cancelled, in_thread
 from dsdb.errors import DatabaseError
 from dsdb.files.folders import Folder
-from dsdb.files.object_stores.retries import Retries
+from dsdb.files.object_stores import Retries
 from dsdb.files.writing import PARTIAL
 from dsdb.sql.errors import ObjectInUseError, SqlError
 

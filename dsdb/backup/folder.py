@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from dsdb.backup.threads import UndefinedFileError, check_cancelled
 from dsdb.files.folders import Folder
 from dsdb.files.locations import Location, inside
-from dsdb.files.object_stores.retries import Retries
+from dsdb.files.object_stores import Retries
 from dsdb.files.writing import PARTIAL
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError, InvalidParameterError
 from dsdb.storage.encryption.secret_key import derived_key

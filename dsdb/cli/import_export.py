@@ -19,7 +19,7 @@ from dsdb.cli.url_options import DEFAULT_URL
 
 if TYPE_CHECKING:
     from dsdb.driver.connection import Connection
-    from dsdb.driver.copying import Rejecting
+    from dsdb.driver.copying import RejectOptions
 
 _url_option = click.option("--url", default=DEFAULT_URL, show_default=True, help="URL of a cluster, or directory of an embedded node.")
 _FORMATS = ("csv", "parquet", "arrow", "jsonl")
@@ -170,9 +170,9 @@ def import_command(
         if create:
             _create(connection, table, files, given, primary_key)
         else:
-            from dsdb.driver.copying import Rejecting
+            from dsdb.driver.copying import RejectOptions
 
-            _append(connection, table, files, given, columns, Rejecting(file=reject_file, rows_max=reject_max), resumable, upsert)
+            _append(connection, table, files, given, columns, RejectOptions(file=reject_file, rows_max=reject_max), resumable, upsert)
 
 
 def _create(connection: "Connection", table: str, files: tuple[str, ...], given: dict[str, str], primary_key: str | None) -> None:
@@ -208,7 +208,7 @@ def _append(
     files: tuple[str, ...],
     given: dict[str, str],
     columns: str | None,
-    rejecting: "Rejecting",
+    rejection: "RejectOptions",
     is_resumable: bool,
     is_upsert: bool,
 ) -> None:
@@ -224,14 +224,14 @@ def _append(
         options = reading_options(found[0], given)
         try:
             rows, rejected = copy_in(
-                connection, _sql_name(table), names, found, options, rejecting, progress, is_resumable=is_resumable, is_upsert=is_upsert
+                connection, _sql_name(table), names, found, options, rejection, progress, is_resumable=is_resumable, is_upsert=is_upsert
             )
         except KeyboardInterrupt:
             if not is_resumable:
                 raise
             click.echo("\nInterrupted. The same command goes on where it was; SHOW JOBS has it.", err=True)
             raise SystemExit(EXIT_INTERRUPTED) from None
-    click.echo(f"{table}: {rows} rows imported" + (f", {rejected} rejected to {rejecting.file}" if rejecting.file is not None else ""))
+    click.echo(f"{table}: {rows} rows imported" + (f", {rejected} rejected to {rejection.file}" if rejection.file is not None else ""))
 
 
 @click.command("export")

@@ -39,14 +39,21 @@ from dsdb.driver.io import BLOCKING, Io
 from dsdb.driver.kept_settings import FAIL_TRANSACTION, KeptSettings
 from dsdb.driver.named_tables import with_files
 from dsdb.driver.notifications.waiting import Notifications
-from dsdb.driver.outcomes import UNDONE, encode_execute, error_of_message, lost_alone, lost_in_pipeline, lost_in_transaction, lost_reading
+from dsdb.driver.outcomes import (
+    UNDONE,
+    encode_execute,
+    error_of_message,
+    lost_in_autocommit,
+    lost_in_pipeline,
+    lost_in_transaction,
+    lost_reading,
+)
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.parameters.pipelines import Runs, encode_pipeline, packed
 from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
-from dsdb.driver.retries import RUN_ATTEMPTS_MAX, run_again
 from dsdb.driver.statement_text import may_commit
 from dsdb.driver.target import Target, target_of
-from dsdb.driver.transaction_blocks import TransactionBlock
+from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, TransactionBlock, run_with_retries
 from dsdb.driver.typeobjects import ConnectionExtensions
 from dsdb.driver.wire import NoticeText, Wire, WireClosedError
 from dsdb.errors import InterfaceError, OperationalError, error_of
@@ -233,7 +240,7 @@ class Connection(ConnectionExtensions, Notifications):
         If this fails with SQLSTATE 40001 or 40P01, it is repeated after a random pause.  So `work` may run several times, and its effects
         outside of the database must allow that.
         """
-        return run_again(self, work, attempts_max)
+        return run_with_retries(self, work, attempts_max)
 
     def __enter__(self) -> "Connection":
         return self
@@ -409,7 +416,7 @@ class Connection(ConnectionExtensions, Notifications):
             except WireClosedError as error:
                 self._current_stream = 0
                 # A node that ends the session before it answers has not started the statement.
-                was_begun = has_left and error.last_word is None
+                was_begun = has_left and error.final_error is None
                 if wire.transaction:
                     raise self._lost(sql if was_begun else "", error, begin) from None
                 if not was_begun and any(table.is_consumed for table in tables):
@@ -450,10 +457,10 @@ class Connection(ConnectionExtensions, Notifications):
         if wire.is_usable():
             return wire
         if wire.transaction:
-            if wire.last_word is not None and wire.last_word.sqlstate == IDLE_IN_TRANSACTION:
+            if wire.final_error is not None and wire.final_error.sqlstate == IDLE_IN_TRANSACTION:
                 self._lose_transaction()
-                raise error_of_message(wire.last_word)
-            why = wire.last_word.message if wire.last_word is not None else "it was closed"
+                raise error_of_message(wire.final_error)
+            why = wire.final_error.message if wire.final_error is not None else "it was closed"
             raise self._lost("", WireClosedError(why), Begin.NO)
         return self._reconnect()
 
@@ -569,7 +576,7 @@ class Connection(ConnectionExtensions, Notifications):
     def _lost(self, sql: str, error: WireClosedError, begin: Begin) -> errors.DatabaseError:
         """Return the error for a statement whose connection broke.  sql: empty if the node did not start the statement."""
         if not self._lose_transaction() and begin is Begin.NO:
-            return lost_alone(sql, error)
+            return lost_in_autocommit(sql, error)
         # A COMMIT has ended the transaction in one way or the other.
         self._is_lost = self._is_lost and not (sql and may_commit(sql))
         return lost_in_transaction(sql, error)

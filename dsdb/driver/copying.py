@@ -29,9 +29,8 @@ from dsdb.files.client_columns import for_clients, given_type
 from dsdb.files.containers import content_of, files_in, format_in, unpacked
 from dsdb.files.locations import Location, located, unreachable
 from dsdb.files.options import TEXT_FORMATS, FileOptions, is_true, options_of, reading_options
-from dsdb.files.pipes import sink_of, spool
+from dsdb.files.pipes import sink_of, spool, stdin_options
 from dsdb.files.row_files import reader_of
-from dsdb.files.stdin_format import stdin_options
 from dsdb.files.text_files import TextFile
 from dsdb.files.text_pieces import BLOCK_BYTES
 from dsdb.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
@@ -123,15 +122,15 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         select = _selection(connection, copy)
         place = located(copy.file) if copy.file is not None else None
         return copy_out(connection, select, place, None if place is not None else sink_of(pipe, options.format), options, progress)
-    rejecting, how = Rejecting(file=reject_file, rows_max=int(rejects_max)), {"is_resumable": is_resumable, "is_upsert": is_upsert}
+    rejection, how = RejectOptions(file=reject_file, rows_max=int(rejects_max)), {"is_resumable": is_resumable, "is_upsert": is_upsert}
     if copy.file is not None:
         files = files_in(copy.file)
         options = reading_options(files[0], plain)
-        return copy_in(connection, copy.table, copy.columns, files, options, rejecting, progress, **how)[0]
+        return copy_in(connection, copy.table, copy.columns, files, options, rejection, progress, **how)[0]
     assert pipe is not None
     source = getattr(pipe, "name", None)
     if isinstance(source, str):
-        rejecting.check_apart_from([located(source)])
+        rejection.check_apart_from([located(source)])
     with _spooled(pipe) as (file, is_text):
         if is_text:
             # Python has decoded the text already.
@@ -140,7 +139,7 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         if "format" not in given and format_in(files[0]) is None:
             found = {"format": "csv"} if given.keys() & _CSV_ALONE else _detected_options(connection, sql, copy, files[0])
             plain = {**found, **plain}
-        return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejecting, progress, **how)[0]
+        return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejection, progress, **how)[0]
 
 
 def _selection(connection: CopyConnection, copy: "DriverCopy") -> str:
@@ -217,7 +216,7 @@ def _spooled(pipe: IO[bytes] | IO[str]) -> Iterator[tuple[Location, bool]]:
         yield Location(where.system, where.path, "STDIN"), is_text
 
 
-class Rejecting(msgspec.Struct, frozen=True, kw_only=True):
+class RejectOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The reject file for bad rows of text files, and its limit.  file: None if a bad row is an error."""
 
     file: str | None = None
@@ -238,7 +237,7 @@ def copy_in(
     columns: Sequence[str],
     files: Sequence[Location],
     options: FileOptions,
-    rejecting: Rejecting = Rejecting(),  # noqa: B008, RUF100 (frozen)
+    rejection: RejectOptions = RejectOptions(),  # noqa: B008, RUF100 (frozen)
     progress: Callable[[int], None] | None = None,
     *,
     is_resumable: bool = False,
@@ -252,9 +251,9 @@ def copy_in(
     if is_resumable and is_upsert:
         raise NotSupportedError("an upsert is not resumable", sqlstate="0A000", hint="Repeat it instead: that leaves the same rows.")
     is_text = options.format in TEXT_FORMATS
-    if rejecting.file is not None and not is_text:
+    if rejection.file is not None and not is_text:
         raise ProgrammingError("only rows of text files can be rejected", hint="A Parquet file is right or wrong.")
-    rejecting.check_apart_from(files)
+    rejection.check_apart_from(files)
     resumable = ResumableImport(connection, table, files, options, columns) if is_resumable else None
     if resumable is not None and resumable.is_done:
         return resumable.end(), 0
@@ -262,7 +261,7 @@ def copy_in(
         known = _columns_of(connection, table)
         if not columns and options.format in ("csv", "text", "xlsx") and not options.header:
             columns = _without_generated(connection, table)
-    rejects = None if rejecting.file is None else Rejects(located(rejecting.file), rows_max=rejecting.rows_max)
+    rejects = None if rejection.file is None else Rejects(located(rejection.file), rows_max=rejection.rows_max)
     # Text files cannot skip rows without reading them.
     skipped = 0 if resumable is None or is_text else resumable.rows
     try:

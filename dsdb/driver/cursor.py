@@ -7,7 +7,6 @@ from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
 
 from dsdb.driver.copying import is_copy, run_copy
 from dsdb.driver.frames.data_frames import pandas_frame, polars_frame
-from dsdb.driver.frames.html_table import ROWS_SHOWN, html_table
 from dsdb.driver.giving import Given
 from dsdb.driver.ingest import IngestConnection, ingest
 from dsdb.driver.named_tables import with_variables
@@ -26,6 +25,9 @@ if TYPE_CHECKING:
     import pandas as pd
     import polars as pl
     import pyarrow as pa
+
+ROWS_SHOWN = 20
+_CHARACTERS_MAX = 200
 
 
 class StatementConnection(IngestConnection, Protocol):
@@ -479,3 +481,19 @@ class Cursor:
 def _batches(result: Streamed) -> "Iterator[pa.RecordBatch]":
     while (batch := result.next_batch()) is not None:
         yield batch
+
+
+def html_table(names: Sequence[str], rows: Sequence[Sequence[Any]], *, has_more: bool) -> str:
+    """Return a table with a line below it that says how many rows it shows."""
+    head = "".join(f"<th>{html.escape(name)}</th>" for name in names)
+    body = "".join(f"<tr>{''.join(map(_cell, row))}</tr>" for row in rows)
+    count = f"the next {len(rows)} rows; there are more" if has_more else f"{len(rows)} row{'' if len(rows) == 1 else 's'}"
+    return f"<table><thead><tr>{head}</tr></thead><tbody>{body}</tbody></table><p>{count}</p>"
+
+
+def _cell(value: Any) -> str:
+    if value is None:
+        return "<td><i>NULL</i></td>"
+    text = str(value)
+    cut = text if len(text) <= _CHARACTERS_MAX else text[:_CHARACTERS_MAX] + "…"
+    return f"<td>{html.escape(cut)}</td>"

@@ -45,7 +45,7 @@ class Source(Protocol):
     warnings: list[str]
 
     @property
-    def is_whole(self) -> bool:
+    def is_rereadable(self) -> bool:
         """Whether the rows can be read more than once."""
 
     def pieces(self) -> "Iterator[pa.RecordBatch]":
@@ -76,7 +76,7 @@ class Given:
     @property
     def is_consumed(self) -> bool:
         """Whether the rows were read and cannot be read again."""
-        return self.is_begun and not self.source.is_whole
+        return self.is_begun and not self.source.is_rereadable
 
 
 def dump_given(parameters: Sequence[Any]) -> tuple[bytes, list[Any], list[Given]]:

@@ -55,15 +55,15 @@ def error_of_message(message: ErrorMessage, sql: str = "", *, has_parameters: bo
     return error
 
 
-def _refused_unread(error: WireClosedError) -> DatabaseError | None:
+def _refused_for_memory(error: WireClosedError) -> DatabaseError | None:
     """Return the node's error if it ended the session because it had no memory for the statement; it did not even read it."""
-    said = error.last_word
+    said = error.final_error
     return error_of_message(said) if said is not None and said.sqlstate == OUT_OF_MEMORY else None
 
 
-def lost_alone(sql: str, error: WireClosedError) -> DatabaseError:
+def lost_in_autocommit(sql: str, error: WireClosedError) -> DatabaseError:
     """Return the error for a statement outside a transaction whose connection broke."""
-    if (refused := _refused_unread(error)) is not None:
+    if (refused := _refused_for_memory(error)) is not None:
         return refused
     if is_read_only(sql):
         return error_of("08006", f"the connection broke before the answer came: {error}", hint="The statement may be run again.")
@@ -87,12 +87,12 @@ def lost_in_pipeline(lost: DatabaseError, error: WireClosedError, failure: Datab
     """
     if lost.sqlstate != "40003":
         return lost
-    return failure or (lost if error.last_word is None else error_of_message(error.last_word))
+    return failure or (lost if error.final_error is None else error_of_message(error.final_error))
 
 
 def lost_in_transaction(sql: str, error: WireClosedError) -> DatabaseError:
     """Return the error for a statement in a transaction whose connection broke.  sql: empty if the node did not start the statement."""
-    if (refused := _refused_unread(error)) is not None:
+    if (refused := _refused_for_memory(error)) is not None:
         return refused
     if sql and may_commit(sql):
         return error_of(

@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 PART_BYTES = 32 << 20
 """Size of a part, which is one commit.  After an interruption up to one part is sent again.  Two parts are in memory."""
-PATIENCE_S = 60.0
+RETRY_S = 60.0
 """Time for retries of a step after its first failure."""
 _PAUSE_S = 0.2
 _PASSING = ("08", "40", "57P", "53300")
@@ -70,7 +70,7 @@ def committing(connection: ImportConnection) -> AbstractContextManager[object]:
 class Part:
     """Some rows of a source, in memory, so that they can be sent again.  Implements `dsdb.driver.giving.Source`."""
 
-    is_whole = True
+    is_rereadable = True
 
     def __init__(self, source: Source, batches: "list[pa.RecordBatch]") -> None:
         self.what = source.what
@@ -161,7 +161,7 @@ class ResumableImport:
                 return step(failed_at is not None)
             except DatabaseError as error:
                 failed_at = failed_at or time.monotonic()
-                if not (error.sqlstate or "").startswith(_PASSING) or time.monotonic() - failed_at > PATIENCE_S:
+                if not (error.sqlstate or "").startswith(_PASSING) or time.monotonic() - failed_at > RETRY_S:
                     raise
             self._connection.pause(random.uniform(_PAUSE_S / 2, _PAUSE_S * 2))
 

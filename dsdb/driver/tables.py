@@ -14,14 +14,13 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from dsdb.errors import DatabaseError, DataError, ProgrammingError, error_of
+from dsdb.errors import DataError, ProgrammingError, translating_sql_errors
 from dsdb.files.batch_pieces import cut
 from dsdb.sql.types.sql_type import DATE, TIME, TIMESTAMP
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from dsdb.sql.errors import SqlError
     from dsdb.sql.rows.client_tables import Columns
 
 _UTC = frozenset({"utc", "etc/utc", "gmt", "etc/gmt", "zulu", "z", "+00:00", "-00:00"})
@@ -55,7 +54,6 @@ class TableSource:
         """Open a table and read its schema, but no rows of a streaming source.  Raises DatabaseError."""
         import pyarrow as pa
 
-        from dsdb.sql.errors import SqlError
         from dsdb.sql.rows.arrow_input import columns_of
 
         self.what = what
@@ -63,10 +61,8 @@ class TableSource:
         self.rows_sent = 0
         self._table, self._reader = _opened(value, pa)
         schema = self._reader.schema if self._table is None else self._table.schema
-        try:
+        with translating_sql_errors():
             self.send_as(columns_of(schema, what=what))
-        except SqlError as error:
-            raise driver_error(error) from None
         self.arrow_schema: pa.Schema = schema
 
     def send_as(self, columns: "Columns") -> None:
@@ -77,7 +73,7 @@ class TableSource:
         self._schema = arrow_schema([ResultColumn(name, sql_type) for name, sql_type in columns])
 
     @property
-    def is_whole(self) -> bool:
+    def is_rereadable(self) -> bool:
         """Whether the table can be read more than once."""
         return self._table is not None
 
@@ -94,7 +90,6 @@ class TableSource:
         """Yield the rows as batches of about PIECE_BYTES, with the exact Arrow types of the columns.  Raises DatabaseError."""
         import pyarrow as pa
 
-        from dsdb.sql.errors import SqlError
         from dsdb.sql.rows.arrow_input import convert_batch
 
         self.rows_sent = 0
@@ -102,10 +97,8 @@ class TableSource:
         try:
             for batch in batches:
                 for part in cut(batch):
-                    try:
+                    with translating_sql_errors():
                         plain = convert_batch(part, self.columns, self._schema, first_row=self.rows_sent + 1, what=self.what)
-                    except SqlError as error:
-                        raise driver_error(error) from None
                     # Converting dictionaries to plain text may have enlarged the batch.
                     yield from cut(plain)
                     self.rows_sent += part.num_rows
@@ -193,8 +186,3 @@ def _has_dicts(column: Any) -> bool:
         return isinstance(value, dict) or (isinstance(value, list | tuple) and any(map(has_dict, value)))
 
     return pd.api.types.infer_dtype(column) in ("mixed", "mixed-integer") and any(map(has_dict, column))
-
-
-def driver_error(error: "SqlError") -> DatabaseError:
-    """Return the driver's exception for an SQL error that the client found."""
-    return error_of(error.sqlstate, error.message, detail=error.detail, hint=error.hint, position=error.position)

@@ -41,7 +41,7 @@ _SURE_HOST = rf"(?:{_HOST}:\d+|[^/@?,\s]+@{_HOST}|localhost|\d+\.\d+\.\d+\.\d+|\
 _LIKE_URL = re.compile(rf"{_SURE_HOST}(?:,{_HOST}(?::\d+)?)*(?:/[^/?]*)?(?:\?.*)?")
 """A URL without dsdb://.  Its first host must have a port or a user, or be an IP address or localhost."""
 _MISTYPED_URL = re.compile(rf"(?:\w\w+:/|dsdb:|dsdb//).*|(?:dsdb)?/+{_SURE_HOST}(?:[,/?].*)?", re.DOTALL)
-"""What is hardly meant as a new directory: dsdb:/h1, dsdb//h1, dsdb:h1, //h1:7432, postgresql://h1."""
+"""Mistyped URLs, which must not create a directory: dsdb:/h1, dsdb//h1, dsdb:h1, //h1:7432, postgresql://h1."""
 _SETTINGS = (
     *("application_name", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"),
     *("isolation_mode", "default_transaction_isolation"),

@@ -71,7 +71,7 @@ _DONT_WAIT = int(getattr(socket, "MSG_DONTWAIT", 0))
 _PEEK = int(socket.MSG_PEEK) | _DONT_WAIT
 _WAIT_ALL = int(socket.MSG_WAITALL)
 _NOTHING = Pong()
-"""Stands for a message where none has arrived."""
+"""The sentinel for no message."""
 
 
 def _aligned(frame_bytes: int) -> memoryview:
@@ -85,11 +85,11 @@ def _aligned(frame_bytes: int) -> memoryview:
 
 
 class WireClosedError(Exception):
-    """The connection broke or was closed.  last_word: the node's final error message, if it sent one."""
+    """The connection broke or was closed.  final_error: the node's final error message, if it sent one."""
 
-    def __init__(self, reason: str, last_word: ErrorMessage | None = None) -> None:
+    def __init__(self, reason: str, final_error: ErrorMessage | None = None) -> None:
         super().__init__(reason)
-        self.last_word = last_word
+        self.final_error = final_error
 
 
 def enable_keepalive(sock: socket.socket) -> None:
@@ -158,7 +158,7 @@ class Wire:
         self.is_closed = False
         # The state of the session's transaction, from the node's last answer.  If the socket breaks, this transaction is lost.
         self.transaction = TransactionStatus.NONE
-        self.last_word: ErrorMessage | None = None
+        self.final_error: ErrorMessage | None = None
         self.welcome = Welcome(session_id=0, node_id=0, server_version="")
 
     @classmethod
@@ -193,11 +193,11 @@ class Wire:
             enable_keepalive(sock)
             if context is not None:
                 wire._encrypt(sock, context, host)
-            wire._shake_hands(target, _exchange_of(password))
+            wire._handshake(target, _exchange_of(password))
             sock.settimeout(None)
         except (OSError, WireClosedError) as error:
             wire.close()
-            said = getattr(error, "last_word", None)
+            said = getattr(error, "final_error", None)
             if said is not None:
                 raise error_of(said.sqlstate, said.message, detail=said.detail, hint=said.hint) from None
             raise OperationalError(f"cannot open a session at {host}:{port}: {error}", sqlstate="08001", hint=_hint_for(error)) from None
@@ -211,7 +211,7 @@ class Wire:
 
         self._socket = EncryptedSocket(sock, context, host)
 
-    def _shake_hands(self, target: Target, exchange: "ClientExchange | None") -> None:
+    def _handshake(self, target: Target, exchange: "ClientExchange | None") -> None:
         first = "" if exchange is None else exchange.first()
         hello = Hello(
             user=target.user,
@@ -273,7 +273,7 @@ class Wire:
                     continue
                 if type(message) is ErrorMessage:
                     if message.stream == SESSION_STREAM:
-                        self.last_word = message
+                        self.final_error = message
                         self.close()
                         raise WireClosedError(message.message, message)
                     self.transaction = message.transaction
@@ -359,7 +359,7 @@ class Wire:
         return True
 
     def fileno(self) -> int:
-        """Return the socket's number, -1 if it is closed."""
+        """Return the socket's descriptor, -1 if it is closed."""
         return self._socket.fileno()
 
     @property
@@ -372,7 +372,7 @@ class Wire:
         if self.is_closed:
             return
         self.is_closed = True
-        self.backlog.end_session("it broke" if self.last_word is None else self.last_word.message)
+        self.backlog.end_session("it broke" if self.final_error is None else self.final_error.message)
         # After a fork the parent process still uses the session.
         if politely and not self.is_forked:
             try:
@@ -384,7 +384,7 @@ class Wire:
 
 
 def _hint_for(error: Exception) -> str:
-    """Return the next step after a host accepted the connection, but opened no session."""
+    """Return a hint for the error after a host accepted the connection, but opened no session."""
     if isinstance(error, TimeoutError) or "timed out" in str(error):
         return "Check that a node listens at this port.  If it is busy, try again, or raise connect_timeout in the URL."
     return "Check that this is the node's --listen port and that the URL's TLS options fit the node, or look into the node's log."

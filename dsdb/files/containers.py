@@ -25,7 +25,7 @@ import msgspec
 
 from dsdb.errors import DataError, NotSupportedError, OperationalError, ProgrammingError
 from dsdb.files.locations import Location, files_of, folders_of, unreachable
-from dsdb.files.object_stores.downloads import Download
+from dsdb.files.object_stores import Download
 
 _HEAD_BYTES = 512
 _LAYERS_MAX = 3
@@ -54,7 +54,7 @@ _DAMAGE = (EOFError, zlib.error, zipfile.BadZipFile)
 
 
 class Content(io.RawIOBase):
-    """The bytes of a file.  kind: what its first bytes show; None for text.  Reading raises OSError."""
+    """The bytes of a file.  kind: the format by its magic bytes; None for text.  Reading raises OSError."""
 
     def __init__(self, source: Any, errors: tuple[type[Exception], ...] = _DAMAGE) -> None:
         self._source = source
@@ -64,7 +64,7 @@ class Content(io.RawIOBase):
         match = _KIND.match(self._head)
         self.kind = None if match is None else match.lastgroup
         self.is_plain = False
-        """These are the file's own bytes, so it can be read at any place."""
+        """These are the file's own bytes, so it is seekable."""
 
     def readable(self) -> bool:
         """Return True."""
@@ -115,7 +115,7 @@ def text_of(file: Location) -> Content:
 
 
 def seekable(file: Location) -> Any:
-    """Open a file for reading at any place.  A compressed one is unpacked into a temporary file.  Raises OperationalError, OSError."""
+    """Open a file for random access.  A compressed one is unpacked into a temporary file.  Raises OperationalError, OSError."""
     import pyarrow as pa
 
     content = content_of(file)

@@ -57,7 +57,7 @@ def layout_of(name: str, data: bytes, options: FileOptions, known: Sequence[str]
     Raises DataError, ProgrammingError.
     """
     form = CsvForm(options.delimiter.encode(), options.quote.encode(), options.escape.encode())
-    begin = _behind_lines(data, options.skip)
+    begin = _offset_after_lines(data, options.skip)
     excel = _EXCEL_LINE.match(data, begin)
     if excel is not None:
         begin = excel.end()
@@ -157,7 +157,7 @@ def _is_padded(rows: Sequence[Row]) -> bool:
     return len(rows[0].fields) > 1 and rows[0].fields[1].text[:1] == b" " and others <= {b" ", b""}
 
 
-def _behind_lines(data: bytes, count: int) -> int:
+def _offset_after_lines(data: bytes, count: int) -> int:
     at = 0
     for _ in range(count):
         at = data.find(b"\n", at) + 1

@@ -10,11 +10,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
-from dsdb.files.locations import NO_BUCKET, Location, inside, located, public_name, unreachable
-from dsdb.files.object_stores.clients import may_create_bucket
-from dsdb.files.object_stores.downloads import Download
-from dsdb.files.object_stores.retries import Retries
-from dsdb.files.object_stores.uploads import upload
+from dsdb.files.locations import NO_BUCKET, Location, inside, located, may_create_bucket, public_name, unreachable
+from dsdb.files.object_stores import Download, Retries, upload
 from dsdb.files.writing import created
 
 T = TypeVar("T")

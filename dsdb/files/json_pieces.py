@@ -64,15 +64,15 @@ class JsonPieces:
     def _objects(self) -> Iterator[tuple[bytes, int, list[_Object]]]:
         """Yield pieces of the file, the line number of each, and the offsets of its objects."""
         buffer = self._buffer
-        while not buffer.is_whole and b"\n" not in buffer.data.lstrip():
+        while not buffer.is_at_eof and b"\n" not in buffer.data.lstrip():
             buffer.fill()
         find = _lines if _is_by_line(buffer.data) else _values
-        while buffer.data or not buffer.is_whole:
-            found, size = find(buffer.data, buffer.is_whole)
+        while buffer.data or not buffer.is_at_eof:
+            found, size = find(buffer.data, buffer.is_at_eof)
             if size:
                 line = buffer.line
                 yield buffer.take(size), line, found
-            elif not buffer.is_whole:
+            elif not buffer.is_at_eof:
                 buffer.fill()
 
 
@@ -89,9 +89,9 @@ def _is_by_line(data: bytes) -> bool:
         return not first.startswith(b"[") and (first.endswith(b"}") or is_cut)
 
 
-def _lines(data: bytes, is_whole: bool) -> tuple[list[_Object], int]:
+def _lines(data: bytes, is_at_eof: bool) -> tuple[list[_Object], int]:
     """Find the lines that are not empty.  Returns them, and the end of the last whole one."""
-    size = len(data) if is_whole else data.rfind(b"\n") + 1
+    size = len(data) if is_at_eof else data.rfind(b"\n") + 1
     found, begin = [], 0
     for line in data[:size].split(b"\n"):
         if line.strip():
@@ -100,7 +100,7 @@ def _lines(data: bytes, is_whole: bool) -> tuple[list[_Object], int]:
     return found, size
 
 
-def _values(data: bytes, is_whole: bool) -> tuple[list[_Object], int]:
+def _values(data: bytes, is_at_eof: bool) -> tuple[list[_Object], int]:
     """Find the values of an array, or of a sequence.  Returns them, and the end of the last whole one."""
     # Latin-1 has one character for each byte, so offsets stay the same.
     text, at = data.decode("latin-1"), 0
@@ -109,15 +109,15 @@ def _values(data: bytes, is_whole: bool) -> tuple[list[_Object], int]:
         between = _BETWEEN.match(text, at)
         begin = between.end() if between is not None else at
         if begin == len(text):
-            return found, begin if is_whole else at
+            return found, begin if is_at_eof else at
         try:
             _, end = _scan(text, begin)
         except (ValueError, RecursionError):
-            if is_whole:
+            if is_at_eof:
                 found.append(_Object(begin, len(text)))
                 return found, len(text)
             return found, at
-        if end == len(text) and not is_whole:
+        if end == len(text) and not is_at_eof:
             return found, at
         found.append(_Object(begin, end))
         at = end

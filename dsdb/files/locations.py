@@ -8,9 +8,11 @@
 Invariants:
 - Messages show URLs without their keys and options.
 - An unreachable server raises an error within a minute, and never looks like a missing file.
+- Each bucket has one client, so that operations share its connections, its credentials and the lookup of its region.
 """
 
 import fnmatch
+import functools
 import glob
 import os
 import re
@@ -20,7 +22,6 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from dsdb.errors import DatabaseError, NotSupportedError, OperationalError
-from dsdb.files.object_stores.clients import client_of
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.storage.errors import full_disk_reason
 
@@ -56,6 +57,13 @@ _HADOOP_HINT = "Install Java and Hadoop's client, and set JAVA_HOME, HADOOP_HOME
 _BUCKET_HINT = "The bucket does not exist. Create it, or add allow_bucket_creation=true to the URL of a write."
 _SPACE_HINT = "Free some space on that disk, or choose another place, and repeat the statement."
 _ENDPOINT_HINT = "Another server than the provider's is named in the URL: ?endpoint_override=host:port&scheme=http"
+CLIENTS_MAX = 32
+ANSWER_S = 4.0
+"""Time limit for a connection to S3, and for silence within a request."""
+ATTEMPTS = 9
+"""Retries of a request to S3.  The pauses double from 25 ms, and add up to 13 seconds.  So a silent server takes under a minute."""
+CALLER_ANSWER_S = 10.0
+"""As ANSWER_S, if the caller repeats failed operations itself."""
 
 
 class UrlParts(NamedTuple):
@@ -259,3 +267,35 @@ def compressed(name: str) -> tuple[str, str | None]:
     """Return a name without its compression extension, and the compression."""
     suffix = next((suffix for suffix in _CODECS if name.lower().endswith(suffix)), None)
     return (name, None) if suffix is None else (name[: -len(suffix)], _CODECS[suffix])
+
+
+def client_of(bucket_url: str, *, retries: bool) -> Any:
+    """Return pyarrow's file system for the URL of a bucket.  retries: whether it repeats failed requests.  Raises as pyarrow does."""
+    environment = tuple(sorted([pair for pair in os.environ.items() if pair[0].startswith(("AWS_", "GOOGLE_"))]))
+    return _client(bucket_url, environment, retries=retries)
+
+
+@functools.lru_cache(CLIENTS_MAX)
+def _client(bucket_url: str, environment: tuple[tuple[str, str], ...], *, retries: bool) -> Any:
+    """environment: is part of the cache's key, because a client reads it only once."""
+    from pyarrow import fs
+
+    system, _ = fs.FileSystem.from_uri(bucket_url)
+    if system.type_name != "s3":
+        return system
+    # A URL cannot set retries and time limits, so build the client again from its options.
+    options = _options_of(system)
+    for name in ("connect_timeout", "request_timeout"):
+        if options[name] <= 0:
+            options[name] = ANSWER_S if retries else CALLER_ANSWER_S
+    return fs.S3FileSystem(**options, retry_strategy=fs.AwsDefaultS3RetryStrategy(ATTEMPTS if retries else 0))
+
+
+def may_create_bucket(system: Any) -> bool:
+    """Tell whether the URL of a client has `allow_bucket_creation`."""
+    return system.type_name == "s3" and bool(_options_of(system)["allow_bucket_creation"])
+
+
+def _options_of(system: Any) -> dict[str, Any]:
+    _, [options] = system.__reduce__()
+    return dict(options)

@@ -92,7 +92,7 @@ def options_of(name: str, given: dict[str, str]) -> FileOptions:
     delimiter = {"\\t": "\t", "tab": "\t"}.get(delimiter, delimiter)
     quote = "" if is_text else known.pop("quote", '"')
     escape = "" if is_text else known.pop("escape", "")
-    _check_signs(delimiter, quote, escape)
+    _check_characters(delimiter, quote, escape)
     options = FileOptions(
         format=found,
         header=is_true("HEADER", known.pop("header", "true")),
@@ -136,7 +136,7 @@ def is_true(name: str, text: str) -> bool:
     return text.lower() in ("true", "on", "1")
 
 
-def _check_signs(delimiter: str, quote: str, escape: str) -> None:
+def _check_characters(delimiter: str, quote: str, escape: str) -> None:
     signs = [sign for sign in (delimiter, quote, escape) if sign]
     if not delimiter or any(len(sign) != 1 or not sign.isascii() or sign in "\r\n" for sign in signs):
         raise ProgrammingError(

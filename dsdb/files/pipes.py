@@ -1,14 +1,35 @@
-"""Binary and text file objects for COPY … FROM STDIN and TO STDOUT.  Text is converted to and from UTF-8."""
+r"""The file objects of COPY … FROM STDIN and TO STDOUT.  Text files are converted to and from UTF-8.
+
+Without the option FORMAT, the format of STDIN is detected: csv, which COPY … TO STDOUT writes, or PostgreSQL's text format.
+
+    1,"Lee, Ann"                    csv
+    1<tab>Lee, Ann                  text, because as csv the first field is not a number
+    COPY public.t (a) FROM stdin;   text, if both are possible, because pg_dump writes its statements like this
+
+Invariants:
+- The output of COPY … TO STDOUT is always detected as csv.  To ensure this, it quotes tabs, \N and \. .
+- If both formats are possible with different results, the user must name one by FORMAT.
+"""
 
 import contextlib
 import io
+import re
 import shutil
+from collections.abc import Sequence
 from typing import IO, Any
 
 from dsdb.errors import DataError, ProgrammingError
+from dsdb.files.csv_grammar import CsvForm
+from dsdb.files.csv_layout import first_rows
 from dsdb.files.writing import Sink
+from dsdb.sql.types.sql_type import SqlType
 
 _CHARACTERS = 1 << 20
+_SAMPLE_BYTES = 1 << 20
+_COMMAS = CsvForm(b",", b'"')
+_PG_DUMP = re.compile(r'COPY (?P<schema>(?:\w+|"[^"]+")\.)?(?:\w+|"[^"]+") \(.+\) FROM stdin;?', re.DOTALL)
+"""A statement of pg_dump.  Before version 11 it left out the schema, which also other programs do, and these may write csv."""
+_HINT = "Give the FORMAT: csv or text (PostgreSQL's)."
 
 
 def spool(pipe: IO[bytes] | IO[str], file: IO[bytes]) -> bool:
@@ -59,3 +80,56 @@ def sink_of(pipe: Any, format_name: str) -> Sink:
     if format_name in ("arrow", "xlsx"):
         raise ProgrammingError(f"{'Arrow' if format_name == 'arrow' else format_name} is no text", hint="Open the file in binary mode.")
     return TextSink(pipe)
+
+
+def stdin_options(sql: str, data: bytes, types: Sequence[SqlType], *, has_header: bool) -> dict[str, str]:
+    """Return the options for rows without FORMAT.
+
+    sql: the statement.  data: the first bytes.  types: the types of the columns.  Raises ProgrammingError if two formats are possible.
+    """
+    sample = data[: data.rfind(b"\n") + 1] or data if len(data) >= _SAMPLE_BYTES else data
+    dumped = _PG_DUMP.fullmatch(sql.strip())
+    is_dumped = dumped is not None and dumped["schema"] is not None
+    if len(types) == 1:
+        return {"format": "text"} if is_dumped or _is_text_line(sample, may_be=dumped is not None) else {"format": "csv", "delimiter": ","}
+    rows = [row.fields for row in first_rows(sample, 0, _COMMAS)]
+    has_commas = bool(rows) and all(len(row) == len(types) for row in rows)
+    csv = {"format": "csv", "delimiter": ","} if has_commas else {"format": "csv"}
+    lines = [line.rstrip(b"\r").split(b"\t") for line in sample.split(b"\n", len(rows) + 1)[: max(1, len(rows))] if line]
+    if not lines or len(lines[0]) != len(types):
+        return csv
+    if not has_commas or is_dumped:
+        return {"format": "text"}
+    if any(len(line) != len(types) for line in lines) or not any(b"\t" in f.text for row in rows for f in row if not f.is_quoted):
+        return csv
+    begin = int(has_header)
+    may_be_csv = all(_are_values([f.text for f in row], types, b"") for row in rows[begin:])
+    may_be_text = all(_are_values(line, types, rb"\N") for line in lines[begin:])
+    if may_be_csv and may_be_text:
+        raise ProgrammingError("STDIN: tabs or commas may separate the fields", hint=_HINT)
+    return {"format": "text"} if may_be_text else csv
+
+
+def _is_text_line(sample: bytes, *, may_be: bool) -> bool:
+    """Return whether lines with one field are in the text format.  may_be: the statement suggests it.  Raises ProgrammingError."""
+    null = re.search(rb"^\\N\r?$", sample, re.MULTILINE)
+    sign = null or (re.search(rb"\\", sample) if may_be else None)
+    if sign is None or (null is not None and may_be):
+        return null is not None
+    line = sample.count(b"\n", 0, sign.start()) + 1
+    what = r"\N may be NULL or text" if null is not None else "the backslash may begin an escape, or be text"
+    raise ProgrammingError(f"STDIN, line {line}: {what}", hint=_HINT)
+
+
+def _are_values(texts: Sequence[bytes], types: Sequence[SqlType], null: bytes) -> bool:
+    """Return whether the fields of a row are valid values of its columns."""
+    from dsdb.sql.errors import SqlError
+    from dsdb.sql.types.text_format import parse_text
+
+    try:
+        for text, sql_type in zip(texts, types, strict=True):
+            if text != null and not sql_type.is_text:
+                parse_text(text.decode(errors="replace"), sql_type)
+    except SqlError:
+        return False
+    return True

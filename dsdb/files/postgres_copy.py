@@ -22,9 +22,9 @@ from dsdb.sql.types.text_format import format_text
 
 
 class PostgresRows:
-    """The rows of files as texts, which the node converts (`giving.Source`)."""
+    """The rows of files as texts, which the node converts (`dsdb.driver.giving.Source`)."""
 
-    is_whole = True
+    is_rereadable = True
 
     def __init__(self, files: Sequence[Location], form: CopyFormat, names: Sequence[str]) -> None:
         self._files, self._form, self._names = files, form, names

@@ -32,7 +32,7 @@ _SIGN = r"(?:\. ?|[/-])"
 _LOCAL_DATE = rf"(?:\d{{1,2}}{_SIGN}\d{{1,2}}{_SIGN}(?:\d\d){{1,2}}|\d{{4}}{_SIGN}\d{{1,2}}{_SIGN}\d{{1,2}})\.?(?:[T ]\d.*)?"
 _CLOCK = r"-?\d+:\d\d(?::\d\d(?:\.\d+)?)?(?i: ?[ap]\.?m\.?)?"
 _NO_VALUE = r"\\N|(?i:null|none|nil|#?n/?a)|-+|\?"
-"""What programs write for a missing value."""
+"""Common spellings of a missing value."""
 _DOCUMENT = r"(?s:\{.*\}|\[.*\])"
 _REASONS = (
     (_NUMBER, r"[+-]?0\d.*", "has a leading zero"),
@@ -49,10 +49,10 @@ _REASONS = (
 """Why a column is text: the form of all its values, the form of a value that shows the reason, and the reason.  The first counts."""
 _KINDS = ((_NUMBER, "number"), (_ISO_TIME, "date or time"), (_DOCUMENT, "JSON object or array"), ("(?i:true|false)", "truth value"))
 _ALIKE_MIN = 3
-"""A column is taken for one of a kind if most values are of it, or if this many are and the others are all the same."""
+"""A column counts as having a type if most values fit it, or if this many do and the others are all equal."""
 
 
-def last_row_doubt(piece: Piece) -> str | None:
+def last_row_warning(piece: Piece) -> str | None:
     """Return a warning if the last row of a file may be a total or a footer, otherwise None."""
     columns = list(piece.columns.values())
     if len(columns) < 2 or piece.rows < 2:
@@ -69,7 +69,7 @@ def last_row_doubt(piece: Piece) -> str | None:
     return f"line {(record or _record(piece, piece.rows - 1)).line}: {what} is taken as one of the table"
 
 
-def text_doubt(array: "pa.Array", piece: Piece, name: str, before: SqlType) -> str | None:
+def text_warning(array: "pa.Array", piece: Piece, name: str, before: SqlType) -> str | None:
     """Return a warning that says why a column is TEXT; None if it is plainly text.  before: its type by the rows above the piece."""
     import pyarrow as pa
 
@@ -133,7 +133,7 @@ class Spellings:
         self._seen: pa.Table | None = None
         """Different texts so far, with their values."""
 
-    def doubt(self, piece: Piece) -> str | None:
+    def warning(self, piece: Piece) -> str | None:
         """Return a warning if a piece has a number that is spelled otherwise in it, or in an earlier one."""
         import pyarrow as pa
         import pyarrow.compute as pc

@@ -54,7 +54,7 @@ _UNSEEN = (
     (rb"col(?=%b)" % _HIDDEN, b"min", "hidden columns are read like the others, the first is number"),
     (rb"mergeCell(?=\s)", b"ref", "merged cells have their value only in the first one, as in"),
 )
-"""What a sheet shows otherwise than it is read: the element in its XML, the attribute with its place, and the warning."""
+"""Hidden rows and columns, and merged cells: the element in its XML, the attribute with its place, and the warning."""
 _ESCAPED = re.compile(r"_x([0-9A-Fa-f]{4})_")
 _TO_ESCAPE = re.compile(r"[\x00-\x08\x0b-\x1f\ufffe\uffff]|_(?=x[0-9A-Fa-f]{4}_)")
 _PLAIN_TIME = re.compile(r"\d{4}-\d\d-\d\d(?: \d\d:\d\d:\d\d(?:\.\d{1,3})?)?")
@@ -93,7 +93,7 @@ class SheetText:
     def _csv_lines(self) -> Iterator[str]:
         sheet = self._sheet()
         title = sheet.title
-        self.warnings += [f'sheet "{title}": {warning}' for warning in _unseen_in(sheet)]
+        self.warnings += [f'sheet "{title}": {warning}' for warning in _hidden_cell_warnings(sheet)]
         rows = ([self._text(cell, title) for cell in row] for row in self._rows(title, has_results=True))
         for _ in itertools.islice(rows, self._options.skip):
             yield "\n"
@@ -204,7 +204,7 @@ class SheetText:
             raise DataError(what, sqlstate="22000", hint="Open the workbook in a spreadsheet program, and save it.")
 
 
-def _unseen_in(sheet: Any) -> list[str]:
+def _hidden_cell_warnings(sheet: Any) -> list[str]:
     """Return warnings about hidden rows and columns, and merged cells.  openpyxl tells them only of sheets that it holds in memory."""
     found: dict[str, str] = {}
     with sheet._get_source() as source:

@@ -1,6 +1,6 @@
 """An open text file: the names of its columns, and its rows as texts.  COPY, `dsdb import`, `read_csv` and `read_json` use it.
 
-Not here: the columns of the table (`copying`) and types (`text_rows`, `type_inference`).
+Not here: the columns of the table (`dsdb.driver.copying`) and types (`text_rows`, `type_inference`).
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -41,7 +41,7 @@ class TextFile:
         self._sheet = SheetText(file, options) if options.format == "xlsx" else None
         stream = Utf8Stream(file.name, self._sheet or text_of(file), options.encoding, block_bytes=BLOCK_BYTES)
         self._unnamed: dict[str, str | None] = {}
-        """Keys of the fields that follow the names, and should be empty → the name of such a column if it has values and may get one."""
+        """The trailing fields without a header, which should be empty: by key, the name that one gets if it has values, or None."""
         self._may_group = False
         if options.format == "jsonl":
             self.names: tuple[str, ...] = ()

@@ -54,7 +54,7 @@ class Piece(msgspec.Struct, kw_only=True):
     """Some rows of a file.
 
     columns: arrays of texts as bytes, by name.  records: returns the original text of the rows.  faults: bad rows, by number.
-    misfits: number of rows with a wrong number of fields, which are not in the arrays.  width: the right number.
+    ragged: number of rows with a wrong number of fields, which are not in the arrays.  width: the right number.
     texts: columns with a value that is marked as text; marked_as: how.  may_group: numbers may have points as thousands separators.
     warnings: for the user, about the file.  has_unnamed: some faults are values in a column without a name.
     """
@@ -63,7 +63,7 @@ class Piece(msgspec.Struct, kw_only=True):
     rows: int
     records: Callable[[], Iterator[Record]]
     faults: dict[int, Fault] = {}
-    misfits: int = 0
+    ragged: int = 0
     width: int = 1
     texts: frozenset[str] = frozenset()
     marked_as: str = "a JSON string"
@@ -80,7 +80,7 @@ class Buffer:
         self._name = name
         self.data = b""
         self.line = 1
-        self.is_whole = False
+        self.is_at_eof = False
 
     def fill(self) -> None:
         """Double the buffer by reading more, so that a long record is scanned only a few times.  Raises DataError if it is too long."""
@@ -90,15 +90,15 @@ class Buffer:
                 sqlstate="54000",
             )
         parts, left = [self.data], max(1, len(self.data))
-        while left > 0 and not self.is_whole:
+        while left > 0 and not self.is_at_eof:
             parts.append(self._stream.read())
             left -= len(parts[-1])
-            self.is_whole = not parts[-1]
+            self.is_at_eof = not parts[-1]
         self.data = b"".join(parts)
 
     def skip(self, size: int) -> None:
         """Skip bytes at the beginning of the file."""
-        while len(self.data) < size and not self.is_whole:
+        while len(self.data) < size and not self.is_at_eof:
             self.fill()
         self.take(size)
 
@@ -132,42 +132,42 @@ class CsvPieces:
         """Yield the rows.  wanted: names of columns.  Raises DataError, OperationalError."""
         buffer = self._buffer
         buffer.skip(self._begin)
-        while buffer.data or not buffer.is_whole:
+        while buffer.data or not buffer.is_at_eof:
             size, is_plain = self._whole_records()
             if size:
                 line = buffer.line
                 yield self._piece(buffer.take(size), line, is_plain, wanted)
-            elif not buffer.is_whole:
+            elif not buffer.is_at_eof:
                 buffer.fill()
 
     def _whole_records(self) -> tuple[int, bool]:
         """Return the length of the whole records in the buffer, and whether they are plain csv.  Raises DataError."""
         import numpy as np
 
-        data, form, is_whole = self._buffer.data, self._form, self._buffer.is_whole
-        end = len(data) if is_whole else data.rfind(b"\n") + 1
+        data, form, is_at_eof = self._buffer.data, self._form, self._buffer.is_at_eof
+        end = len(data) if is_at_eof else data.rfind(b"\n") + 1
         if not form.is_padded and (not form.quote or data.find(form.quote, 0, end) < 0):
             return end, True
         if not form.is_padded and (not form.escape or data.find(form.escape, 0, end) < 0):
             text = np.frombuffer(data, np.uint8, end)
             marks = np.flatnonzero(text == form.quote[0])
             if _are_plain(text, marks, form):
-                while len(marks) % 2 and end and not is_whole:
+                while len(marks) % 2 and end and not is_at_eof:
                     # The last line end is in a quoted field, so the records end before it.
                     end = data.rfind(b"\n", 0, marks[-1]) + 1
                     marks = marks[: np.searchsorted(marks, end)]
                 if not len(marks) % 2:
                     return end, True
-        return self._exactly(end), False
+        return self._end_by_grammar(end), False
 
-    def _exactly(self, end: int) -> int:
+    def _end_by_grammar(self, end: int) -> int:
         """Find the end of the last whole record by the full grammar."""
         buffer, found = self._buffer, 0
         try:
             for _, record_end in records(buffer.data, self._form, end):
                 found = record_end
         except QuoteError as error:
-            if error.end is None and not buffer.is_whole:
+            if error.end is None and not buffer.is_at_eof:
                 return found
             place = len(fields(buffer.data, found, error.offset, self._form)) - 1
             column = f'"{self._names[place]}"' if place < self._width else str(place + 1)
@@ -177,26 +177,26 @@ class CsvPieces:
     def _piece(self, data: bytes, line: int, is_plain: bool, wanted: Sequence[str]) -> Piece:
         import pyarrow as pa
 
-        form, misfits = self._form, 0
+        form, ragged = self._form, 0
         text = data if is_plain else plain(data, form)
         try:
             columns = self._split(text, wanted)
         except pa.ArrowInvalid:
             # Some rows have the wrong number of fields, or there are no rows.
-            text, misfits = self._fitting(text, is_plain)
+            text, ragged = self._without_ragged_rows(text, is_plain)
             columns = self._split(text, wanted)
         return Piece(
             columns=columns,
             rows=len(next(iter(columns.values()))),
             records=lambda: _csv_records(data, line, form, self._width),
-            misfits=misfits,
+            ragged=ragged,
             width=self._width,
         )
 
     def _split(self, text: bytes, wanted: Sequence[str]) -> "dict[str, pa.Array]":
         return split_columns(text, self._names, wanted, self._form.delimiter.decode(), self._form.quote.decode(), self._null)
 
-    def _fitting(self, text: bytes, is_plain: bool) -> tuple[bytes, int]:
+    def _without_ragged_rows(self, text: bytes, is_plain: bool) -> tuple[bytes, int]:
         """Remove empty lines, and records with the wrong number of fields.  Returns the rest, and the number of the latter."""
         form = self._form if is_plain else msgspec.structs.replace(self._form, escape=b"", is_padded=False)
         widths = [(width_of(text, begin, end, form), begin, end) for begin, end in records(text, form)]
@@ -211,13 +211,13 @@ class PgTextPieces(CsvPieces):
         """Yield the rows.  wanted: names of columns.  Raises DataError, OperationalError."""
         buffer = self._buffer
         buffer.skip(self._begin)
-        while buffer.data or not buffer.is_whole:
+        while buffer.data or not buffer.is_at_eof:
             end = END_LINE.search(buffer.data)
-            size = len(buffer.data) if buffer.is_whole else _whole_lines(buffer.data)
+            size = len(buffer.data) if buffer.is_at_eof else _whole_lines(buffer.data)
             line = buffer.line
             if end is not None and end.start() <= size:
                 piece = self._text_piece(buffer.take(end.start()), line, wanted)
-                if not buffer.is_whole:
+                if not buffer.is_at_eof:
                     buffer.fill()
                 if buffer.data[len(b"\\.") :].strip():
                     piece.warnings.append(f"line {buffer.line}: \\. ends the rows, so the lines below it are left out")
@@ -225,7 +225,7 @@ class PgTextPieces(CsvPieces):
                 return
             if size:
                 yield self._text_piece(buffer.take(size), line, wanted)
-            elif not buffer.is_whole:
+            elif not buffer.is_at_eof:
                 buffer.fill()
 
     def _text_piece(self, data: bytes, line: int, wanted: Sequence[str]) -> Piece:

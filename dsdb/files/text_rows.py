@@ -20,7 +20,7 @@ from dsdb.files.batch_pieces import cut
 from dsdb.files.local_formats import dates, grouped, numbers
 from dsdb.files.locations import Location
 from dsdb.files.options import FileOptions
-from dsdb.files.row_warnings import Spellings, last_row_doubt, text_doubt
+from dsdb.files.row_warnings import Spellings, last_row_warning, text_warning
 from dsdb.files.text_files import TextFile, check_column_names
 from dsdb.files.text_pieces import Fault, Piece
 from dsdb.files.text_values import NOT_NULL, WantedColumn, parse_column
@@ -122,7 +122,7 @@ class TextSource:
         return pa.schema([(name, arrow_type(layout_column(0, sql_type))) for name, sql_type in self.columns])
 
     @property
-    def is_whole(self) -> bool:
+    def is_rereadable(self) -> bool:
         """False, because the places of rows are recorded only at the first reading."""
         return False
 
@@ -138,7 +138,7 @@ class TextSource:
                 yield from cut(batch)
                 self.rows_sent += batch.num_rows
                 has_last = kept is None or piece.rows - 1 in kept[-1:]
-                doubt = last_row_doubt(piece) if has_last and self._options.is_csv else None
+                doubt = last_row_warning(piece) if has_last and self._options.is_csv else None
             if doubt is not None:
                 self.warnings.append(f"{file.name}, {doubt}")
             if self._empty_rows:
@@ -156,7 +156,7 @@ class TextSource:
         for file in self._files:
             for piece in TextFile(file, options, known=names).pieces(names) if left else ():
                 for name in list(left):
-                    if (doubt := left[name].doubt(piece)) is not None:
+                    if (doubt := left[name].warning(piece)) is not None:
                         self.warnings.append(f"{file.name}, {doubt}")
                         del left[name]
                 if not left:
@@ -194,16 +194,16 @@ class TextSource:
                 for at, fault in found:
                     bad.setdefault(at, fault)
                 if piece.may_group and column.type.is_numeric and not column.type.is_integer:
-                    bad = _doubts(piece.columns[names[column.name]], column.name) | bad
+                    bad = _ambiguous_numbers(piece.columns[names[column.name]], column.name) | bad
             batch = pa.RecordBatch.from_arrays(arrays, [name for name, _ in self.columns])
             kept = None
-            if bad or piece.misfits:
+            if bad or piece.ragged:
                 empty = _rows_without_values(piece, bad)
                 if empty and not self._empty_rows:
                     self._first_empty_line = next(record.line for record in piece.records() if record.number in empty)
                 self._empty_rows += len(empty)
                 bad = {at: fault for at, fault in bad.items() if at not in empty}
-                self._settle(file, piece, bad)
+                self._reject_bad_rows(file, piece, bad)
                 kept = [at for at in range(batch.num_rows) if at not in bad and at not in empty]
                 batch = batch.take(pa.array(kept, pa.int64()))
             yield batch, piece, kept
@@ -237,7 +237,7 @@ class TextSource:
             )
         return known
 
-    def _settle(self, file: Location, piece: Piece, bad: Mapping[int, Fault]) -> None:
+    def _reject_bad_rows(self, file: Location, piece: Piece, bad: Mapping[int, Fault]) -> None:
         """Write the bad rows of a piece to the reject file.  Raises DataError for the first one if there is no such file."""
         for record in piece.records():
             fault = bad.get(record.number)
@@ -341,7 +341,7 @@ def columns_in(
                 before = found.type()
                 _add(found, array, options, is_string=_is_string(piece, name))
                 if name not in doubts and array.null_count < len(array) and found.type() == TEXT:
-                    doubt = text_doubt(array, piece, name, before)
+                    doubt = text_warning(array, piece, name, before)
                     doubts[name] = doubt and f"{file.name}, {doubt}"
         check_column_names(file.name, types)
         where = f"{file.name}, line {opened.header_line}"
@@ -399,7 +399,7 @@ def _add(found: ColumnType, array: "pa.Array", options: FileOptions, *, is_strin
     return found.add(texts.cast(pa.binary()), is_string=is_string)
 
 
-def _doubts(array: "pa.Array", name: str) -> dict[int, Fault]:
+def _ambiguous_numbers(array: "pa.Array", name: str) -> dict[int, Fault]:
     """Return faults for numbers such as 1.234 where the point may be a thousands separator."""
     is_grouped = grouped(array)
     if is_grouped is None:

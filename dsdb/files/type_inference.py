@@ -1,4 +1,4 @@
-"""Infers the type of a column of texts: the one that a person would choose, if every value survives in it.  Otherwise TEXT.
+"""Infers the type of a column of texts: the most specific one that holds every value without loss.  Otherwise TEXT.
 
     BIGINT             1, -20, +3                         but not 007, +49301234, or more digits than it holds
     DOUBLE PRECISION   1, 1.5, 0.25; 1.0, 2.25; 1e5       as SQL, Python or Java print them, or with exponents
@@ -83,7 +83,7 @@ class ColumnType:
         if self._numbers is not None and not self._numbers.add(texts):
             self._numbers = None
         if self._truths is not None:
-            self._truths = _truth_words(texts, self._truths)
+            self._truths = _boolean_words(texts, self._truths)
         self._is_json = self._is_json and _are_documents(texts)
         if self._numbers is not None:
             self._time = None
@@ -301,7 +301,7 @@ def _has_tiny(array: "pa.Array") -> bool:
     return bool(pc.any(pc.less(sizes, 1e-4)).as_py())
 
 
-def _truth_words(texts: _Texts, before: set[bytes]) -> set[bytes] | None:
+def _boolean_words(texts: _Texts, before: set[bytes]) -> set[bytes] | None:
     """Return all words of a column, if they may be one pair for true and false."""
     if (texts.ends - texts.starts).max() > len("false") or texts.data[:1].tobytes() not in b"tfynTFYN":
         return None

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.files.locations import Location, unreachable
-from dsdb.files.object_stores.uploads import uploaded
+from dsdb.files.object_stores import uploaded
 from dsdb.files.options import FileOptions
 from dsdb.files.sheets import SheetWriter
 from dsdb.protocol.messages import Column

@@ -57,7 +57,7 @@ class FrameReader:
         return self._total
 
     def begins_with(self, begin: bytes) -> bool:
-        """Tell whether the message of the incomplete frame begins so."""
+        """Tell whether the message of the incomplete frame begins with these bytes."""
         return self._partial.startswith(begin, LENGTH_BYTES)
 
     def take_partial(self) -> bytearray:

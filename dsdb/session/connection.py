@@ -41,7 +41,7 @@ JOINED_BYTES_MAX = 64 << 10
 REQUEST_TIMES = 4
 """A request takes so many times its size while it is parsed and run."""
 NOTIFICATION_BYTES = 256 << 10
-"""Notifications that are sent at once."""
+"""Bytes of notifications in one send."""
 
 Message = TypeVar("Message")
 
@@ -51,7 +51,7 @@ class ClientGoneError(Exception):
 
 
 class ClientConnection(abc.ABC, Generic[Message]):
-    """One client's connection, after its greeting."""
+    """One client's connection, after its handshake."""
 
     def __init__(self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, *, inbox: deque[Message]) -> None:
         self._link = Link(stream, read_bytes=limits.read_bytes)
@@ -78,7 +78,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         self._is_at_end = False
         self._fault: ProtocolError | SqlError | None = None
 
-    # What a protocol adds.
+    # Each protocol implements these.
 
     @abc.abstractmethod
     async def _serve(self) -> None:
@@ -86,7 +86,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
 
     @abc.abstractmethod
     def _take(self, data: bytes) -> None:
-        """Handle received messages for the running statement at once, and put the others into the inbox.  Raises ProtocolError."""
+        """Handle received messages for the running statement now, and put the others into the inbox.  Raises ProtocolError."""
 
     @property
     @abc.abstractmethod
@@ -206,7 +206,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
             for notification in self._listener.take(NOTIFICATION_BYTES):
                 self._queue_notification(notification)
 
-    async def _read_beside_notifications(self) -> Message | None:
+    async def _read_while_notifying(self) -> Message | None:
         """Return the next message.  Another task sends notifications meanwhile, because a client may not read while it sends."""
         listener, is_read = self._listener, False
 
@@ -240,7 +240,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
             if self._requests.size and not self._announced_bytes:
                 self._requests.close()
             if self._listener.channels and may_notify and not self.session.running_id and self.session.state.transaction is None:
-                return await self._read_beside_notifications()
+                return await self._read_while_notifying()
         while not self._inbox:
             if self._fault is not None or self._is_at_end:
                 return None
@@ -290,9 +290,9 @@ class ClientConnection(abc.ABC, Generic[Message]):
             return
         self._is_watching = True
         self._watcher_ended = trio.Event()
-        self._nursery.start_soon(self._read_beside_statement)
+        self._nursery.start_soon(self._read_during_statement)
 
-    async def _read_beside_statement(self) -> None:
+    async def _read_during_statement(self) -> None:
         try:
             while True:
                 await self._receive()

@@ -97,7 +97,7 @@ class ConsoleText:
         """Memory of the answer."""
 
     def cancel(self) -> None:
-        """Stop the text: nobody waits for its answer any more."""
+        """Stop the text: its client has stopped waiting."""
         self._is_cancelled = True
         if self._session is not None:
             self._session.interrupt(None)

@@ -1,4 +1,4 @@
-"""Decides who may open a session, for all protocols and the console.
+"""Authenticates users and authorises their sessions, for all protocols and the console.
 
     connection ─▶ Client ─ a certificate, or a node without ──────────▶ role ▸ may log in? ▸ use the database? ▸ sessions left? ▸ session
                        └─ neither ─▶ delay ▸ `prove` exchanges proofs ─┘
@@ -6,8 +6,9 @@
 Invariants:
 - A user who does not exist, has no password, or gives a wrong one gets the same answer, after the same work.
 - No role or database exceeds its limit of sessions in the cluster, as far as nodes answer.  Of two that open at once, both may be refused.
+- After failures, further attempts on the same role from the same host wait, one after another.  Other hosts do not notice.
 
-Not here: the messages of a log-in (`native`, `postgres`, `passwords.scram`), delays after failures (`failed_log_ins`), rights on objects.
+Not here: the messages of a log-in (`native`, `postgres`, `passwords.scram`), rights on objects.
 """
 
 import hmac
@@ -17,8 +18,8 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 import msgspec
+import trio
 
-from dsdb.session.failed_log_ins import FailedLogIns
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import Access, acting_role
@@ -47,11 +48,58 @@ from dsdb.sql.passwords.scram import (
 from dsdb.sql.ports.cluster import Encryption
 from dsdb.sql.resources.worker_thread import run_in_thread
 
+DELAY_S, DELAY_S_MAX = 0.1, 5.0
+"""Time between attempts after the first failure.  It doubles with each further one."""
+KEPT_S = 600.0
+"""How long a failure delays attempts."""
+PAIRS_MAX = 1_000
+_DOUBLINGS_MAX = 16
 _LOG = logging.getLogger(__name__)
 
 
+class _Failures(msgspec.Struct):
+    """Failed attempts on a role from a host.  next_s: when the next attempt may begin, last_s: the last failure, in trio's time."""
+
+    count: int = 0
+    next_s: float = 0.0
+    last_s: float = 0.0
+
+
+class FailedLogIns:
+    """Throttles log-ins after wrong passwords.  Memory is bounded: the pair of role and host with the fewest failures is evicted."""
+
+    def __init__(self) -> None:
+        self._failures: dict[tuple[str, str], _Failures] = {}
+
+    async def wait(self, user: str, host: str) -> None:
+        """Wait for the turn of an attempt.  Raises InvalidAuthorizationError if that takes too long."""
+        found = self._failures.get((user, host))
+        now = trio.current_time()
+        if found is None or now - found.last_s > KEPT_S:
+            return
+        begin = max(now, found.next_s)
+        if begin - now > DELAY_S_MAX:
+            raise InvalidAuthorizationError(f'too many failed log-ins as user "{user}"', hint="Try again in some seconds.")
+        found.next_s = begin + min(DELAY_S * 2 ** (found.count - 1), DELAY_S_MAX)
+        await trio.sleep_until(begin)
+
+    def note_failure(self, user: str, host: str) -> None:
+        """Record a failed attempt."""
+        key, now = (user, host), trio.current_time()
+        if key not in self._failures and len(self._failures) >= PAIRS_MAX:
+            del self._failures[min(self._failures, key=lambda each: (self._failures[each].count, self._failures[each].last_s))]
+        found = self._failures.setdefault(key, _Failures())
+        found.count = min(found.count, _DOUBLINGS_MAX) + 1 if now - found.last_s <= KEPT_S else 1
+        found.last_s = now
+        found.next_s = max(found.next_s, now + min(DELAY_S * 2 ** (found.count - 1), DELAY_S_MAX))
+
+    def forget(self, user: str, host: str) -> None:
+        """Forget the failures of a client who has given the right password."""
+        self._failures.pop((user, host), None)
+
+
 class Client(msgspec.Struct, frozen=True, kw_only=True):
-    """What a connection shows of its client.
+    """The identity and the requests of a connection's client.
 
     user: of its certificate, the only one that it may log in as; None for any; needs_password: it has shown no certificate to a node that
     has one; binding: hash of the node's certificate; host: the client's address, without its port; ends: as in `SessionState`;
@@ -169,7 +217,7 @@ class LogIns:
         await self._failed.wait(user, client.host)
         role = catalog.role(user)
         known = read_verifier((role and role.password) or "")
-        exchange = ServerExchange(known or _false_verifier(secret, user), nonce=secrets.token_urlsafe(NONCE_BYTES), binding=client.binding)
+        exchange = ServerExchange(known or _mock_verifier(secret, user), nonce=secrets.token_urlsafe(NONCE_BYTES), binding=client.binding)
         try:
             await prove(exchange)
         except ScramError as error:
@@ -185,8 +233,8 @@ class LogIns:
         return role
 
 
-def _false_verifier(secret: bytes, user: str) -> Verifier:
-    """Return what stands in for the password of a user who has none: the same salt each time, at every node."""
+def _mock_verifier(secret: bytes, user: str) -> Verifier:
+    """Return a mock verifier for a user without a password: the same salt each time, at every node."""
     salt = hmac.digest(secret, f"salt\0{user}".encode(errors="replace"), "sha256")[:SALT_BYTES]
     return Verifier(ITERATIONS, salt, secrets.token_bytes(32), secrets.token_bytes(32))
 

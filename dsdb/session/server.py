@@ -2,7 +2,7 @@
 
     run      one task: checks running statements every `sweep_seconds`, for timeouts and to read their Cancels; without any it sleeps until
              an idle session exceeds a timeout
-    serve    one task per connection: greeting ▸ open ▸ connection.run
+    serve    one task per connection: handshake ▸ open ▸ connection.run
     drain    ends idle sessions at once with 57P01, the others after their statement or at the end of the grace period
 
 Invariants:
@@ -12,7 +12,7 @@ Invariants:
 
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
 import trio
@@ -21,32 +21,37 @@ from dsdb import __version__
 from dsdb.env import beats
 from dsdb.protocol.frames import MAGIC_BYTES
 from dsdb.protocol.postgres.messages import error_response, is_postgres
-from dsdb.session.early_sessions import EarlySessionPort
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove, RoleSource
 from dsdb.session.native.answer import final_error
-from dsdb.session.native.greeting import greet_native
+from dsdb.session.native.handshake import accept_native
 from dsdb.session.port import StatementPort
-from dsdb.session.postgres.greeting import greet_postgres
+from dsdb.session.postgres.handshake import accept_postgres
 from dsdb.session.session import NEVER, Session, SessionStatistics
 from dsdb.session.slow_statements import SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_slots import StatementSlots
 from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.session.web_client import APPLICATION
+from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
 from dsdb.sql.locks.session_locks import SessionLocks
+from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.audit import AuditSink
 from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
 from dsdb.sql.ports.counters import SESSION_PID, Counters
+from dsdb.sql.ports.transaction_status import Begin
 from dsdb.sql.replication.slots import check_may_replicate
 from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
 from dsdb.sql.session.commands.settings import begin_settings
 from dsdb.sql.session.context.execution import StatementServices
+from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.types.sql_type import SqlType
 
 _LOG = logging.getLogger(__name__)
 
@@ -84,7 +89,7 @@ class SessionServer:
         self.check_quorum: Callable[[bool], Awaitable[bool]] | None = None
         """Takes `Client.requires_quorum`, and tells whether the node knows a session's defaults.  Raises CannotConnectNowError."""
         self.publisher: StatementServices | None = None
-        """What replication connections need; None if the node has none."""
+        """The services for replication connections; None if the node has none."""
         self.counters = Counters(lambda: 0)
         """The node replaces them with its own."""
         self.slow_statements = SlowStatements()
@@ -152,7 +157,7 @@ class SessionServer:
         return self.statement_statistics.describe(self.node_id, now_us)
 
     def reset_statements(self) -> None:
-        """Forget them."""
+        """Reset the statistics of statements."""
         self.statement_statistics.reset()
 
     def count_times(self) -> None:
@@ -279,7 +284,7 @@ class SessionServer:
                 data += more
         if scope.cancelled_caught:
             return
-        greet = greet_postgres if is_postgres(data) else greet_native
+        greet = accept_postgres if is_postgres(data) else accept_native
         connection = await greet(stream, data, self, client=client, deadline=deadline)
         if connection is None:
             return
@@ -402,3 +407,52 @@ class SessionServer:
         while self._sessions:
             self._session_ended = trio.Event()
             await self._session_ended.wait()
+
+
+class EarlySessionPort:
+    """The `StatementPort` of a session that opens before a restarted node has read the cluster's settings and catalogue.
+
+    Scripts start one node after another, and connect to each before it has a quorum.  The first statement applies the defaults.
+    finish_log_in: must succeed before any statement runs.
+    """
+
+    def __init__(self, executor: StatementPort, finish_log_in: Callable[[], Awaitable[None]]) -> None:
+        self._executor = executor
+        self._finish_log_in: Callable[[], Awaitable[None]] | None = finish_log_in
+        self.prepare_in_thread = executor.prepare_in_thread
+
+    async def _ready(self) -> StatementPort:
+        if self._finish_log_in is not None:
+            await self._finish_log_in()
+            self._finish_log_in = None
+        return self._executor
+
+    async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement:
+        """Return the types of a statement's parameters and the columns of its result."""
+        return await (await self._ready()).describe(session, statement, types)
+
+    async def run(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], *, begin: Begin = Begin.NO
+    ) -> Result:
+        """Run a statement."""
+        return await (await self._ready()).run(session, statement, parameters, begin=begin)
+
+    async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
+        """Return the user's type that each oid stands for."""
+        return await (await self._ready()).find_types(session, oids)
+
+    async def convert(self, session: SessionState, given: Parameter, target: SqlType) -> Parameter:
+        """Convert a parameter as an assignment does."""
+        return await (await self._ready()).convert(session, given, target)
+
+    def now(self, session: SessionState) -> int:
+        """Return the value that now() would have in a statement of a session."""
+        return self._executor.now(session)
+
+    def cursor_of(self, result: Result) -> Cursor:
+        """Return a cursor over the rows of a result."""
+        return self._executor.cursor_of(result)
+
+    async def end(self, session: SessionState) -> None:
+        """Roll back the open transaction of a session that ends."""
+        await self._executor.end(session)

@@ -24,7 +24,6 @@ from dsdb.protocol.errors import ProtocolError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove
 from dsdb.session.port import StatementPort
-from dsdb.session.session_times import SessionTimes
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_statistics import StatementStatistics
@@ -43,7 +42,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SenderInfo, SessionInfo
-from dsdb.sql.ports.counters import Counters
+from dsdb.sql.ports.counters import Counters, DatabaseCounts
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
@@ -59,6 +58,36 @@ _IDLE_STATES = {
     TransactionStatus.FAILED: "idle in transaction (aborted)",
 }
 """The state of a session between statements, in PostgreSQL's words."""
+
+
+class SessionTimes:
+    """A session's times that pg_stat_database has not counted yet.  A running statement or pause counts at its end."""
+
+    __slots__ = ("_counted_at", "active_s", "database_id", "idle_in_transaction_s", "is_abandoned")
+
+    def __init__(self, now: float) -> None:
+        self.database_id: int | None = None
+        """None if the node did not know the catalogue at the log-in."""
+        self.active_s = self.idle_in_transaction_s = 0.0
+        self.is_abandoned = False
+        """Whether the connection has ended without a Bye or Terminate."""
+        self._counted_at = now
+
+    def move_to(self, counts: DatabaseCounts, now: float) -> None:
+        """Add the times to those of the database."""
+        counts.session_s += now - self._counted_at
+        counts.active_s += self.active_s
+        counts.idle_in_transaction_s += self.idle_in_transaction_s
+        self._counted_at, self.active_s, self.idle_in_transaction_s = now, 0.0, 0.0
+
+    def count_end(self, counts: DatabaseCounts, error: SqlError | None) -> None:
+        """Count why the session has ended."""
+        if isinstance(error, AdminShutdownError | ShutdownError):
+            counts.killed += 1
+        elif error is not None:
+            counts.fatal += 1
+        elif self.is_abandoned:
+            counts.abandoned += 1
 
 
 class SessionStatistics(msgspec.Struct, frozen=True, kw_only=True):
@@ -112,7 +141,7 @@ class Admission(Protocol):
 
 
 def _watch_nothing() -> None:
-    """Stand in until a connection serves the session."""
+    """Do nothing: no connection serves the session yet."""
 
 
 class Session:
@@ -148,7 +177,7 @@ class Session:
         self.times = SessionTimes(self._opened)
         self.encryption: Encryption | None = None
         self.sender: SenderInfo | None = None
-        """How far it is, while it streams from a replication slot."""
+        """Its progress, while it streams from a replication slot."""
         # Why `scope` was cancelled; None if the client has disconnected.
         self._interruption: SqlError | None = None
         self.cancel_secret: int | None = None
@@ -162,7 +191,7 @@ class Session:
         self.ending: SqlError | None = None
         """If set, no further statement starts, and the session ends with this error."""
         self.is_pipeline_cancelled = False
-        """Somebody has asked to cancel since the current pipeline began, so its remaining statements must not run."""
+        """A cancel request has come since the current pipeline began, so its remaining statements must not run."""
         self.watch: Callable[[], None] = _watch_nothing
         """Starts to read the connection while a statement runs."""
         state.locks.end_session = partial(self.end_with, at_once=True)
@@ -378,7 +407,7 @@ class Session:
             self._running_statements.outcomes.record_error(shown)
             return shown
         finally:
-            _forget_variables(error)
+            _clear_frames(error)
 
     def _error_for_client(self, error: Exception) -> SqlError:
         if isinstance(error, SqlError):
@@ -411,8 +440,8 @@ class Session:
             await self.executor.end(self.state)
 
 
-def _forget_variables(error: BaseException | None) -> None:
-    """Free what a failed statement had in memory.  Its functions often refer to the error, which refers to their variables."""
+def _clear_frames(error: BaseException | None) -> None:
+    """Free the local variables of a failed statement.  Its functions often refer to the error, which refers to their variables."""
     seen: set[int] = set()
     # `raise … from` can make an error its own cause.
     while error is not None and id(error) not in seen:

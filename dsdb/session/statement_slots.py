@@ -1,7 +1,7 @@
-"""Lets a gateway run as many statements at once as it bears, and makes the others wait or refuses them.
+"""Admission control: limits the statements that a gateway runs concurrently, and queues or refuses the others.
 
     run ─▶ within a transaction, or fewer than `limit` run ─▶ executor
-        └▶ otherwise wait in line, WAIT_S at most ─▶ executor, or 53000
+        └▶ otherwise wait in a queue, WAIT_S at most ─▶ executor, or 53000
 
 An overloaded event loop is slow for everybody, and in the end the node loses its leases.  So the limit falls while the loop lags, and rises
 again when it does not.
@@ -28,7 +28,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import SqlType
 
 LIMIT_MIN = 32
-"""So many statements always run at once."""
+"""The limit never falls below this."""
 LAG_HIGH_S = 0.1
 """Lag of the event loop above which the limit falls; operators read of this value as the sign of an overload."""
 LAG_SHARE = 0.05
@@ -36,13 +36,13 @@ LAG_SHARE = 0.05
 FALL, RISE = 0.95, 1.02
 """Factors of the limit after each measurement."""
 WAIT_S = 2.0
-"""Time in line, after which a statement is refused."""
+"""Time in the queue, after which a statement is refused."""
 _CHEAP = ("SHOW", "SET", "RESET", "CANCEL", "BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT")
 """First words of statements that never wait: operators need them most in an overload."""
 
 
 class OverloadedError(SqlError):
-    """The node has more work than it bears."""
+    """The node is overloaded."""
 
     sqlstate = "53000"
 
@@ -114,7 +114,7 @@ class StatementSlots:
         return self._executor.cursor_of(result)
 
     async def _wait(self) -> None:
-        """Wait in line.  Raises OverloadedError."""
+        """Wait in the queue.  Raises OverloadedError."""
         turn = trio.Event()
         self._line.append(turn)
         try:
@@ -128,7 +128,7 @@ class StatementSlots:
         raise OverloadedError("the node is overloaded, and did not run the statement", hint="Try again later, or at another node.")
 
     def _admit_next(self) -> None:
-        """Let those in line go on, as far as the limit allows."""
+        """Admit queued statements, as far as the limit allows."""
         free = int(self.limit) - self._running
         while self._line and free > 0:
             self._line.popleft().set()

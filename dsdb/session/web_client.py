@@ -1,4 +1,4 @@
-"""Who uses the console: the holder of a certificate, of a password, or of a token that a log-in has made.
+"""Authenticates the console's users: by a certificate, a password, or the token of an earlier log-in.
 
     POST /console/log-in ─ password ─▶ token ─ a cookie, or Authorization: Bearer ─▶ POST /console/sql
 
@@ -21,7 +21,7 @@ TOKEN_S = 12 * 3600
 
 
 class WebClient(msgspec.Struct, frozen=True, kw_only=True):
-    """What a request shows of its client.
+    """The credentials of a request.
 
     user: whom the certificate or the password proves; password: None if none is needed; token: instead of both; host: its address.
     """

@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar
 from sqlalchemy.exc import DBAPIError
 
 from dsdb.driver.io import BLOCKING
-from dsdb.driver.retries import RUN_ATTEMPTS_MAX, pauses
+from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, pauses
 from dsdb.errors import SerializationFailure
 
 T = TypeVar("T")

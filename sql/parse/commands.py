@@ -12,7 +12,7 @@ from functools import partial
 from typing import TypeAlias
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.admin import analyze, checkpoint, cluster, ranges, show
+from dsdb.sql.parse.admin import analyze, cluster, ranges, show
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import CONFIGURATION, NAMINGS, ObjectName
 from dsdb.sql.parse.rights import grants, policies, roles
@@ -60,7 +60,7 @@ Command: TypeAlias = (
     | ObjectStatement
     | alter_table.AlterStatement
     | analyze.AnalyzeStatement
-    | checkpoint.CheckpointStatement
+    | cluster.CheckpointStatement
     | backups.BackupCommand
     | backups.ScheduleStatement
     | calls.DoStatement
@@ -133,7 +133,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CALL": calls.parse_call,
     "CANCEL": cluster.parse_cancel,
     "CHECK BACKUP": partial(backups.parse_inspect_backup, verb="CHECK"),
-    "CHECKPOINT": lambda _: checkpoint.CheckpointStatement(),
+    "CHECKPOINT": lambda _: cluster.CheckpointStatement(),
     "CLOSE": cursors.parse_close,
     "COMMENT ON CONSTRAINT": domains.parse_constraint_comment,
     "COMMENT ON LARGE OBJECT": large_objects.parse_comment,

@@ -49,8 +49,7 @@ from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.large_objects.statements import DropRolePlan, LargeObjectPlan, OwnedPlan
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
-from dsdb.sql.parse.admin.checkpoint import CheckpointStatement
-from dsdb.sql.parse.admin.cluster import ClusterStatement
+from dsdb.sql.parse.admin.cluster import CheckpointStatement, ClusterStatement
 from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.commands import Command, SessionCommand

@@ -12,8 +12,8 @@ from dsdb.backup import directory_lock
 from dsdb.backup.table_files import TableFileWriter
 from dsdb.driver.connection import Connection
 from dsdb.env.clock import SystemClock
+from dsdb.files import object_stores
 from dsdb.files.folders import Folder
-from dsdb.files.object_stores import retries
 from dsdb.jobs import backup_schedules
 from tests.driver.object_store import ObjectStore
 from tests.driver.test_changefeeds import wait_for
@@ -146,8 +146,8 @@ def test_the_remains_of_a_killed_backup_are_removed(one: Connection, tmp_path: P
 
 @pytest.mark.parametrize("status", [500, 503])
 def test_backup_and_restore_outlast_outages(one: Connection, store: ObjectStore, status: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(retries, "PAUSE_MAX_S", 0.0)
-    monkeypatch.setattr(retries, "PAUSE_MIN_S", 0.0)
+    monkeypatch.setattr(object_stores, "PAUSE_MAX_S", 0.0)
+    monkeypatch.setattr(object_stores, "PAUSE_MIN_S", 0.0)
     failures = {"POST": 40, "HEAD": 40}
 
     def fail(method: str, path: str) -> int | None:
@@ -162,13 +162,13 @@ def test_backup_and_restore_outlast_outages(one: Connection, store: ObjectStore,
     one.execute(f"DROP DATABASE after_{status}")
     assert failures == {"POST": 0, "HEAD": 0}
     store.before = lambda method, path: status
-    monkeypatch.setattr(retries, "OUTAGE_S", 0.0)
+    monkeypatch.setattr(object_stores, "OUTAGE_S", 0.0)
     assert outcome(one, f"SHOW BACKUP '{store.url('b/d')}'") == "58030"
 
 
 @pytest.mark.parametrize("text", ["BACKUP INTO '{}'", "RESTORE FROM '{}'"])
 def test_a_timeout_ends_a_wait_for_the_server(one: Connection, store: ObjectStore, text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(retries, "GRACE_S", 0.0)
+    monkeypatch.setattr(object_stores, "GRACE_S", 0.0)
     thawed, requests = threading.Event(), []
     store.before = lambda method, path: requests.append(path) or (thawed.wait(PATIENCE_S) and None)
     found = outcome(one, f"SET statement_timeout = '200ms'; {text.format(store.url('b/d'))}")

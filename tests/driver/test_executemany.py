@@ -115,7 +115,7 @@ def test_few_runs_before_a_locked_row_commit_alone(connection: Connection, direc
 
 
 def test_a_node_without_many_runs_gets_a_message_for_each_row(directory: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdb.session.native.greeting.RUNS_MAX", 1)
+    monkeypatch.setattr("dsdb.session.native.handshake.RUNS_MAX", 1)
     monkeypatch.setattr("dsdb.session.native.runs.RUNS_MAX", 1)
     with dsdb.connect(directory, autocommit=True) as old:
         old.execute("CREATE TEMPORARY TABLE one AS SELECT 0 AS n")

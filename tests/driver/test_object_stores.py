@@ -12,9 +12,9 @@ from object_store import LIMITED_KEY, SECRET, ObjectStore
 import dsdb
 from dsdb.cli.main import main
 from dsdb.driver.connection import Connection
+from dsdb.files import object_stores
 from dsdb.files.folders import Folder
 from dsdb.files.locations import files_of, inside, located, public_name, unreachable
-from dsdb.files.object_stores import uploads
 from dsdb.files.row_files import format_of
 
 
@@ -117,7 +117,7 @@ def test_the_latest_backup_of_a_cluster_is_found_with_limited_keys(store: Object
 
 
 def test_a_failed_upload_leaves_the_object_as_it_was(store: ObjectStore, target: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(uploads, "SPOOLED_BYTES", 100)
+    monkeypatch.setattr(object_stores, "SPOOLED_BYTES", 100)
     url = store.url("rows/own/kept.csv", key=LIMITED_KEY)
     target.execute(f"COPY source TO '{url}'")
     whole = store.buckets["rows"]["own/kept.csv"]

@@ -10,8 +10,7 @@ import pytest
 
 from dsdb.protocol.postgres import binary_rows, copy_rows
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
-from dsdb.protocol.postgres.copy_batches import copy_messages
-from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter
+from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import copy_data, copy_row, joined_rows
 from dsdb.protocol.postgres.values import encoder

@@ -13,30 +13,32 @@ import os
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import anyio
 import anyio.to_thread
 
-from dsdb.driver.aio.change_stream import AsyncChangeStream
 from dsdb.driver.aio.cursor import AsyncCursor
 from dsdb.driver.aio.greenlets import AsyncIo, in_greenlet
-from dsdb.driver.aio.notifications import AsyncNotifies
 from dsdb.driver.connection import Connection
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.frames.change_stream import ChangeStream, check_name
-from dsdb.driver.notifications.waiting import NotifyLimit
+from dsdb.driver.notifications.backlog import Notify
+from dsdb.driver.notifications.waiting import Notifications, NotifyLimit
 from dsdb.driver.parameters.names import Parameters
-from dsdb.driver.retries import RUN_ATTEMPTS_MAX, pauses
 from dsdb.driver.target import Target, target_of
+from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, pauses
 from dsdb.errors import SerializationFailure
 from dsdb.sql.ports.transaction_status import TransactionStatus
+
+if TYPE_CHECKING:
+    import pyarrow as pa
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
 END_S = 5.0
-"""Time for a rollback or a farewell after the task was cancelled."""
+"""Time for a rollback or a Bye after the task was cancelled."""
 
 
 class AsyncConnection:
@@ -75,7 +77,7 @@ class AsyncConnection:
         """Run a statement on a new cursor, and return the cursor."""
         return await self.cursor().execute(sql, parameters)
 
-    def changes(self, table: str, *, since: int | None = None) -> AsyncChangeStream:
+    def changes(self, table: str, *, since: int | None = None) -> "AsyncChangeStream":
         """Return an asynchronous iterator over the committed changes of a table.  `Connection.changes` describes it."""
         check_name(table)
 
@@ -85,7 +87,7 @@ class AsyncConnection:
 
         return AsyncChangeStream(begin, since)
 
-    def notifies(self, *, timeout: float | None = None, stop_after: int | None = None) -> AsyncNotifies:
+    def notifies(self, *, timeout: float | None = None, stop_after: int | None = None) -> "AsyncNotifies":
         """Return an asynchronous iterator over the notifications on the channels of LISTEN.  `Connection.notifies` describes it."""
         return AsyncNotifies(self._blocking, self.call, NotifyLimit(timeout, stop_after))
 
@@ -159,3 +161,79 @@ async def connect_async(
         if node is not None:
             node.close()
         raise
+
+
+class AsyncChangeStream:
+    """An asynchronous iterator over Arrow record batches.  One task reads it; `aclose` ends it, also from another task.
+
+    It runs a `ChangeStream` in greenlets, with a session of its own that opens with the first batch.  A cancelled task ends the stream
+    and its session.  `resolved` stays what it was, so a later stream can continue there.
+    """
+
+    def __init__(self, begin: Callable[[], ChangeStream], since: int | None) -> None:
+        self._begin = begin
+        self._since = since
+        self._stream: ChangeStream | None = None
+        self._is_closed = False
+
+    @property
+    def resolved(self) -> int | None:
+        """The timestamp up to which all changes were returned; None until the first round has ended."""
+        return self._since if self._stream is None else self._stream.resolved
+
+    def __aiter__(self) -> "AsyncChangeStream":
+        return self
+
+    async def __anext__(self) -> "pa.RecordBatch":
+        """Return the next batch, and wait for it if nothing has changed.  Raises DatabaseError."""
+        if self._is_closed:
+            raise StopAsyncIteration
+        if self._stream is None:
+            self._stream = await in_greenlet(self._begin)
+        batch: pa.RecordBatch | None = await in_greenlet(next, self._stream, None)
+        if batch is None:
+            raise StopAsyncIteration
+        return batch
+
+    async def aclose(self) -> None:
+        """End the stream."""
+        self._is_closed = True
+        if self._stream is not None:
+            await in_greenlet(self._stream.close)
+
+    async def __aenter__(self) -> "AsyncChangeStream":
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, value: BaseException | None, traceback: TracebackType | None) -> None:
+        with anyio.move_on_after(END_S, shield=True):
+            await self.aclose()
+
+
+class AsyncNotifies:
+    """An asynchronous iterator over notifications.
+
+    While a task waits for a notification, others may use the connection, and a cancellation leaves the session as it is.
+    """
+
+    def __init__(self, blocking: Notifications, call: Callable[..., Awaitable[Notify | None]], limit: NotifyLimit) -> None:
+        """call: calls a function of the blocking driver."""
+        self._blocking = blocking
+        self._call = call
+        self._limit = limit
+
+    def __aiter__(self) -> "AsyncNotifies":
+        return self
+
+    async def __anext__(self) -> Notify:
+        """Return the next notification, and wait for it if there is none.  Raises OperationalError."""
+        limit = self._limit
+        while not limit.is_reached:
+            notify = await self._call(self._blocking.next_notify, reads=limit.may_read())
+            if notify is not None:
+                limit.count += 1
+                return notify
+            if (wait_s := limit.next_wait_s()) is not None:
+                with self._blocking.watched_socket() as file, anyio.move_on_after(wait_s):
+                    if file is not None:
+                        await anyio.wait_readable(file)
+        raise StopAsyncIteration

@@ -1,1 +1,1 @@
-"""Results as data frames and streams of Arrow batches, and what data frame libraries and notebooks ask of connections and cursors."""
+"""Results as data frames and streams of Arrow batches, and the ADBC interface that pandas uses."""

@@ -1,4 +1,4 @@
-"""Collects the source of a function with all that it uses from outside.
+"""Collects the source of a function and of its dependencies.
 
     module ─▶ import        function or class of a library ─▶ from … import        own function ─▶ its source        constant ─▶ a literal
 
@@ -31,7 +31,7 @@ _RESERVED = ("args",)
 
 def source_with_uses(function: FunctionType, name: str) -> str:
     """Return statements that define a function under a name.  Raises ProgrammingError."""
-    shipment = _Shipment()
+    shipment = _SourceBundle()
     shipment.add_function(name, function)
     text = "\n".join([*sorted(shipment.imports), *shipment.definitions])
     if len(text) > SOURCE_CHARS_MAX:
@@ -39,14 +39,14 @@ def source_with_uses(function: FunctionType, name: str) -> str:
     return text
 
 
-class _Shipment:
+class _SourceBundle:
     def __init__(self) -> None:
         self.imports: set[str] = set()
         self.definitions: list[str] = []
         self._values: dict[str, object] = {}
 
     def add_function(self, name: str, function: FunctionType) -> None:
-        """Add the definition of a function, after all that it uses."""
+        """Add the definition of a function, after those of its dependencies."""
         self._values[name] = function
         tree, user = _definition(function), function.__code__.co_name
         tree.args.defaults = [self._default(value, user) for value in function.__defaults__ or ()]

@@ -28,7 +28,7 @@ class Backlog:
         self._is_listening = False
         self.is_full = False
         """Whether a notification of the present session was dropped."""
-        # Why the session that listened was lost, until the next LISTEN; and whether the program has heard of it.
+        # Why the session that listened was lost, until the next LISTEN; and whether the program has got the error.
         self._loss = ""
         self._is_told = True
 
@@ -62,7 +62,7 @@ class Backlog:
             self._loss, self._is_told = why, False
 
     def check(self, *, once: bool) -> None:
-        """Raise OperationalError if notifications may be missing.  once: only if the program has not heard of it."""
+        """Raise OperationalError if notifications may be missing.  once: only if the program has not got the error yet."""
         if self._loss and not (once and self._is_told):
             self._is_told = True
             raise OperationalError(

@@ -65,7 +65,7 @@ class Notifications:
 
     @contextlib.contextmanager
     def watched_socket(self) -> Iterator[int | None]:
-        """Lend a second file number of the socket, to wait at while others use or close the connection; None if it is closed."""
+        """Yield a duplicate of the socket's descriptor, to poll while others use or close the connection; None if it is closed."""
         try:
             file = socket.dup(self._wire.fileno())
         except OSError:

@@ -1,6 +1,6 @@
 """Packs the rows of `executemany` into pipelines: messages that are sent together, before the first answer is read.
 
-    chunks of rows ─▶ stretches of rows with the same types ─▶ an Execute for each, with `runs`
+    chunks of rows ─▶ groups of rows with the same types ─▶ an Execute for each, with `runs`
                                                             └▶ an Execute for each row, if the node is older than that field
 
 Invariants:
@@ -27,7 +27,7 @@ PIPELINE_ROWS_MAX = 2_048
 MESSAGES_MAX = 256
 """Messages of a pipeline with several chunks.  Their answers must fit into the sockets' buffers while the client still sends."""
 MESSAGE_BYTES = 64 << 10
-"""Size of the values of a message, and of a pipeline with several chunks.  So little does not count towards a session's memory."""
+"""Size of the values of a message, and of a pipeline with several chunks.  This size does not count towards a session's memory."""
 _HEAD_BYTES = 64
 """Most bytes of an Execute besides its text, types and values."""
 

@@ -1,9 +1,9 @@
 """Reads the rows of a binary COPY by array operations: finds the rows, then decodes one column at a time.
 
-    each place that has the number of columns ─▶ skip as many values ─▶ the end of that supposed row ─▶ the chain from the first row
+    candidates: offsets that hold the column count ─▶ skip that many values ─▶ each candidate's end ─▶ follow these from the first row
 
 Invariants:
-- The values are those that `values.binary_decoder` gives.  A column about which there is doubt is left to it, so only it raises errors.
+- The values are those that `values.binary_decoder` gives.  Irregular columns fall back to it, so only it raises errors.
 """
 
 from collections.abc import Callable, Sequence
@@ -87,7 +87,7 @@ def read_columns(data: bytes, rows: _Numbers, decoders: Sequence[_Decoder], type
     return found
 
 
-def decode_usual(values: Values, type_: SqlType, *, is_text: bool) -> pa.Array | None:
+def decode_vectorized(values: Values, type_: SqlType, *, is_text: bool) -> pa.Array | None:
     """Decode values of a common type; None if they must be decoded one by one.  is_text: their texts are wanted."""
     if type_.is_text and type_.definition.column_type is None:
         return _texts(values)

@@ -15,7 +15,7 @@ from functools import partial
 
 import pyarrow as pa
 
-from dsdb.protocol.postgres.binary_columns import Values, decode_usual, find_rows, read_columns
+from dsdb.protocol.postgres.binary_columns import Values, decode_vectorized, find_rows, read_columns
 from dsdb.protocol.postgres.errors import BadCopyFormatError, InvalidBinaryError
 from dsdb.protocol.postgres.values import binary_decoder, encoder
 from dsdb.sql.errors import SqlError
@@ -148,7 +148,7 @@ class BinaryRowReader:
 
 
 def _decode_column(sent: ResultColumn, read: ResultColumn, decode: Callable[[bytes], Datum], values: Values) -> pa.Array:
-    found = decode_usual(values, sent.type, is_text=read.type.is_unknown)
+    found = decode_vectorized(values, sent.type, is_text=read.type.is_unknown)
     return batch_of_rows([(decode(data),) for data in values.binary().to_pylist()], [read]).column(0) if found is None else found
 
 

@@ -4,7 +4,7 @@ r"""Reads and writes the rows of COPY, as text or as csv, by PostgreSQL's rules.
     csv     a,"b, c",             a quote begins a quoted part anywhere in a field; an unquoted empty field is NULL
 
 The regular expressions of `_CsvGrammar` and `_TextGrammar` define the formats.  Arrow's reader is many times as fast, but it accepts empty
-lines and open quotes.  So it gets only parts that have been found to be plain.
+lines and open quotes.  So it gets only parts that have been found to be plain (`dsdb.protocol.delimited`).
 
 Invariants:
 - Parts of the data may end anywhere.  At most one row more than a part is kept.
@@ -21,12 +21,19 @@ import pyarrow.compute as pc
 
 from dsdb.protocol.delimited import CONTROL_CHARACTERS, END_LINE, has_character, split_columns, unescaped, unescaped_column
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
+from dsdb.protocol.postgres.frames import HEAD_BYTES
+from dsdb.protocol.postgres.values import encoder
+from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.transfer.copy_command import ALL_COLUMNS, CopyFormat
 from dsdb.sql.parse.transfer.copy_format import DEFAULT_MARK
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.array_format import repeated
+from dsdb.sql.types.bulk_printing import print_in_bulk
 from dsdb.sql.types.encodings import decode_value
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.styles.formats import Formats
+from dsdb.storage.encoding.row_arrow import array_to_datums, parts_of
 
 PART_BYTES = 1 << 20
 """Rows are parsed in parts of at least this size, because each costs some calls of Arrow."""
@@ -68,7 +75,7 @@ class _CsvGrammar:
         self._plain = f"^(?:(?:{some}|{some}?(?:{delimiter}{some}?)+)(?:\\r?\\n|$))*$"
 
     def is_plain(self, data: bytes) -> bool:
-        """Tell whether Arrow reads the rows alike."""
+        """Tell whether Arrow's reader gives the same rows as this grammar."""
         form = self._form
         has_escapes = form.escape != form.quote and (form.escape.encode() in data or form.quote.encode() * 2 in data)
         if form.force_null or form.not_null or form.default is not None or has_escapes or data.startswith(codecs.BOM_UTF8):
@@ -368,3 +375,22 @@ class RowWriter:
             return value
         inner = value if form.escape == form.quote else value.replace(form.escape, form.escape * 2)
         return form.quote + inner.replace(form.quote, form.escape + form.quote) + form.quote
+
+
+def copy_messages(batch: pa.RecordBatch, types: Sequence[SqlType], formats: Formats, writer: RowWriter) -> bytes:
+    """Encode a batch that is not empty, one column at a time, as a CopyData for each `RowWriter.line`.  The encoding is UTF-8."""
+    lines = writer.lines([_texts(array, type_, formats) for array, type_ in zip(batch.columns, types)]).cast(pa.large_binary())
+    heads = np.zeros(len(lines), [("kind", "u1"), ("length", ">i4")])
+    heads["kind"], heads["length"] = ord("d"), pc.binary_length(lines).to_numpy() + HEAD_BYTES - 1
+    before = pa.Array.from_buffers(pa.binary(HEAD_BYTES), len(lines), [None, pa.py_buffer(heads.tobytes())]).cast(lines.type)
+    bounds, data = parts_of(pc.binary_join_element_wise(before, lines, pa.scalar(b"", lines.type)))
+    return data[bounds[0] : bounds[-1]].tobytes()
+
+
+def _texts(values: pa.Array, type_: SqlType, formats: Formats) -> pa.Array:
+    usual = None if type_.definition.writer_in(type_, formats) else print_in_bulk(values, type_)
+    if usual is not None and usual.null_count == values.null_count:
+        return usual
+    encode, others = encoder(type_, formats, is_binary=False), values if usual is None else values.filter(usual.is_null())
+    texts = pa.array([None if value is None else encode(value) for value in array_to_datums(layout_column(0, type_), others)], pa.string())
+    return texts if usual is None else pc.replace_with_mask(usual, usual.is_null(), texts)

@@ -371,12 +371,12 @@ def text_field(text: str) -> bytes:
 
 
 def parameter_status(name: str, value: str) -> bytes:
-    """Encode the value of a setting that clients know."""
+    """Encode the value of a reported setting."""
     return message(b"S", text_field(name), text_field(value))
 
 
 def backend_key(pid: int, secret: int) -> bytes:
-    """Encode what a CancelRequest must contain: two numbers of 32 bits."""
+    """Encode BackendKeyData, the key of a CancelRequest: two numbers of 32 bits."""
     return message(b"K", struct.pack(">II", pid, secret))
 
 
@@ -468,7 +468,7 @@ def function_result(value: bytes | None) -> bytes:
 
 
 def copy_response(*, is_from_client: bool, columns: int, is_binary: bool) -> bytes:
-    """Encode the begin of a COPY."""
+    """Encode CopyInResponse or CopyOutResponse."""
     return message(b"G" if is_from_client else b"H", struct.pack(f">bh{columns}h", is_binary, columns, *[is_binary] * columns))
 
 

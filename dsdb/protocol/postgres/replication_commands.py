@@ -71,7 +71,7 @@ ReplicationCommand: TypeAlias = IdentifySystem | CreateSlot | DropSlot | StartRe
 
 
 def physical_replication() -> SqlError:
-    """Return the error for all that only physical replication has."""
+    """Return the error for the commands and options of physical replication."""
     return FeatureNotSupportedError("physical replication is not supported", hint="Use a logical slot, with replication=database.")
 
 

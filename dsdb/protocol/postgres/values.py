@@ -13,25 +13,14 @@ import numpy as np
 
 from dsdb.protocol.postgres.errors import InvalidBinaryError
 from dsdb.protocol.postgres.messages import ColumnDescription
-from dsdb.protocol.postgres.row_values import row_receiver, row_sender
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, ProtocolViolationError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import check_dimensions, check_shape, text_of_items
 from dsdb.sql.types.bulk_parsing import parse_long_array
 from dsdb.sql.types.encodings import decode_value
-from dsdb.sql.types.record_format import row_writer
-from dsdb.sql.types.sql_type import (
-    BIGINT,
-    DEFINITIONS,
-    INT,
-    SMALLINT,
-    UNKNOWN,
-    VECTORS,
-    SqlType,
-    TypeName,
-    array_of,
-)
+from dsdb.sql.types.record_format import row_function, row_writer
+from dsdb.sql.types.sql_type import BIGINT, DEFINITIONS, INT, SMALLINT, UNKNOWN, VECTORS, RowFields, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import format_text, parse_text, text_reader, text_writer
 from dsdb.sql.types.type_ids import entry_of, type_modifier
@@ -53,6 +42,8 @@ _DIMENSION = struct.Struct(">ii")
 _ARRAY_HEAD_BYTES = 12
 _BULK_ITEMS_MIN = 32
 """For shorter arrays the calls of NumPy cost more than they save."""
+_COUNT = struct.Struct(">i")
+_FIELD_HEAD = struct.Struct(">Ii")
 
 
 def sql_type(type_id: int) -> SqlType:
@@ -205,7 +196,7 @@ def _decode_array(element: SqlType, decode: Callable[[bytes], Datum], data: byte
 
 
 def _decode_numbers(element: SqlType, data: memoryview, count: int) -> list[Any] | None:
-    """Decode a long array of numbers or times in bulk.  Return None if it has a NULL, or an item that needs a closer look."""
+    """Decode a long array of numbers or times in bulk.  Return None if it has a NULL, or an item that needs the slow path."""
     form, shift = element.definition.bulk_form or ("", 0)
     if not form or count < _BULK_ITEMS_MIN:
         return None
@@ -233,3 +224,49 @@ def _check_item_type(item_id: int, element: SqlType) -> None:
 
 _PLAIN_DECODERS = {type_: binary_decoder(type_) for type_ in _SQL_TYPES.values() if type_.kind is not Kind.ARRAY}
 """For the types that clients can declare, except arrays."""
+
+
+def row_sender(type_: SqlType, sender: Callable[[SqlType], Callable[[Any], bytes]]) -> Callable[[Any], bytes]:
+    """Return the function that encodes rows.  sender: gives the same for the type of a field.
+
+    The binary form of a row is the number of its fields, and the type's oid, the length and the bytes of each.
+    """
+    return row_function(type_, sender, _joined)
+
+
+def _joined(fields: RowFields, values: list[bytes | None]) -> bytes:
+    parts = [_COUNT.pack(len(values))]
+    for type_, data in zip(fields.types, values):
+        parts += [_FIELD_HEAD.pack(type_oid(type_), -1 if data is None else len(data)), data or b""]
+    return b"".join(parts)
+
+
+def row_receiver(type_: SqlType, receiver: Callable[[SqlType], Callable[[bytes], Datum]]) -> Callable[[bytes], Datum]:
+    """Return the function that decodes rows.  It raises InvalidBinaryError, DatatypeMismatchError.  Raises FeatureNotSupportedError."""
+    if type_.fields is None:
+        raise FeatureNotSupportedError("input of anonymous composite types is not implemented", hint="Cast it to a composite type.")
+    fields = [(type_oid(field), receiver(field)) for field in type_.fields.types]
+
+    def receive(data: bytes) -> Datum:
+        items: list[Datum] = []
+        try:
+            (count,), at = _COUNT.unpack_from(data), _COUNT.size
+            if count != len(fields):
+                raise DatatypeMismatchError(f"wrong number of columns: {count}, expected {len(fields)}")
+            for wanted, decode in fields:
+                oid, length = _FIELD_HEAD.unpack_from(data, at)
+                # As in PostgreSQL, the oids of users' types are not compared, because they differ between clusters.
+                if oid != wanted and max(oid, wanted) < FIRST_OID:
+                    raise DatatypeMismatchError(
+                        f"binary data has type {oid} instead of expected {wanted} in record column {len(items) + 1}"
+                    )
+                at += _FIELD_HEAD.size
+                items.append(None if length < 0 else decode(data[at : at + length]))
+                at += max(length, 0)
+        except struct.error:
+            at = -1
+        if at != len(data):
+            raise InvalidBinaryError("incorrect binary data format for a row")
+        return tuple(items)
+
+    return receive

@@ -1,5 +1,5 @@
 """Sessions over the native protocol (`dsdb.protocol`).
 
-`greeting` opens a session, `connection` runs its statements, `inputs` reads tables that a client sends with a statement, and `answer`
+`handshake` opens a session, `connection` runs its statements, `inputs` reads tables that a client sends with a statement, and `answer`
 encodes results and errors.
 """

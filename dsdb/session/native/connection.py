@@ -360,11 +360,11 @@ class NativeConnection(ClientConnection[ClientMessage]):
         for frame in self._reader.receive(data):
             message = decode_client_message(frame)
             self._side.receive(message)
-            if type(message) is Execute or not self._take_at_once(message):
+            if type(message) is Execute or not self._take_out_of_band(message):
                 self._inbox.append(message)
                 self._inbox_bytes += len(frame)
 
-    def _take_at_once(self, message: ClientMessage) -> bool:
+    def _take_out_of_band(self, message: ClientMessage) -> bool:
         """Handle a message for a statement that runs or waits.  Return False for others."""
         if type(message) is Credit:
             self._add_credit(message)

@@ -24,7 +24,7 @@ from dsdb.storage.datum import Datum
 RUNS_MAX = 2_048
 """Runs of one Execute, and so of one commit in autocommit.  Its steps hold the event loop for about 3 µs a row."""
 FEW_RUNS = 256
-"""So few runs finish in 10 to 30 ms.  No more run together under a time limit, because it is meant for one run."""
+"""A batch of this size takes 10 to 30 ms.  It is also the largest under a statement timeout, which is meant for one run."""
 
 
 class Runs:
@@ -80,7 +80,7 @@ class Runs:
         return self._checked[self._done + 1 : self._done + (FEW_RUNS if has_time_limit else self._together_max)]
 
     def advance(self, runs: int, *, may_commit_together: bool) -> None:
-        """Record that the next runs have succeeded.  may_commit_together: False if they tried that in vain, or were not allowed to."""
+        """Record that the next runs have succeeded.  may_commit_together: False if that failed, or they were not allowed to."""
         if self.may_commit_together and not may_commit_together:
             if min(self._together_max, self._message.runs - self._done) <= FEW_RUNS:
                 self._alone_until = self._done + FEW_RUNS

@@ -1,11 +1,11 @@
-"""PostgreSQL's protocol at a session: runs the statements of its messages, and encodes their answers.
+"""Serves a session over PostgreSQL's protocol: runs the statements of its messages, and encodes their answers.
 
     Query     all statements of the text are one transaction, unless they begin and end their own
-    Execute   all statements up to Sync are one transaction; one that Sync follows at once commits by itself, which is faster
+    Execute   all statements up to Sync are one transaction; one directly before Sync is autocommitted, which is faster
 
 Invariants:
 - Each Query and each Sync is answered by one ReadyForQuery, also after an error or an interruption.
-- A transaction that the connection has begun by itself (`_is_implicit`) ends before ReadyForQuery.
+- An implicit transaction ends before ReadyForQuery.
 
 Not here: the order of messages (`dsdb.protocol.postgres.states`), reading beside a running statement (`dsdb.session.connection`).
 """
@@ -50,6 +50,7 @@ from dsdb.protocol.postgres.messages import (
     notice_response,
     notification_response,
     parameter_description,
+    parameter_status,
 )
 from dsdb.protocol.postgres.states import ServerSide
 from dsdb.protocol.postgres.transcoding import for_client, from_client
@@ -58,18 +59,19 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.postgres.copying import CopyServer
 from dsdb.session.postgres.function_calls import FunctionCalls
-from dsdb.session.postgres.parameters import decoded_parameters, slow_parameters, value_formats
 from dsdb.session.postgres.portals import (
     PART_ROWS,
     PORTALS_MAX,
     OpenRows,
     Portal,
+    decoded_parameters,
     describe_rows,
     fetch_statement,
     row_form,
+    slow_parameters,
+    value_formats,
 )
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
-from dsdb.session.postgres.reported_settings import reported_settings
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.cursors.lazy_rows import pending_fetch
@@ -91,6 +93,7 @@ from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
 from dsdb.sql.session.state.cursors import DuplicateCursorError, UndefinedCursorError
 from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.session.state.setting_values import Settings
 from dsdb.sql.statements.prepared import PreparedCall, check_columns
 from dsdb.sql.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.text.scanner import masked
@@ -106,6 +109,11 @@ _ENDS_GROUP = (Query, FunctionCall, Sync)
 _MAY_READ = (Query, Execute)
 """They may run a COPY, which reads further messages, also Terminate."""
 _HAS_COPY = re.compile(r"(?:\A|;)\s*copy\b", re.IGNORECASE)
+_REPORTED = (
+    *("server_version", "server_encoding", "client_encoding", "application_name", "DateStyle", "IntervalStyle", "TimeZone"),
+    *("standard_conforming_strings", "default_transaction_read_only", "integer_datetimes", "is_superuser", "in_hot_standby"),
+    "session_authorization",
+)
 
 
 class PostgresConnection(ClientConnection[ClientMessage]):
@@ -149,9 +157,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         """Encode the settings that a client is told when it connects."""
         return reported_settings(self._state.settings)
 
-    def begin(self, greeting: bytes, data: bytes) -> None:
+    def begin(self, handshake: bytes, data: bytes) -> None:
         """Queue the answer to the Startup, and take the bytes that followed it."""
-        self.queue(greeting + READY[TransactionStatus.NONE])
+        self.queue(handshake + READY[TransactionStatus.NONE])
         try:
             self._take(data)
         except ProtocolError as error:
@@ -233,7 +241,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         )
 
     async def _finish(self) -> None:
-        """End what a Query or a Sync leaves, and say that the session is ready."""
+        """End the implicit transaction of a Query or a Sync, and queue ReadyForQuery."""
         self._owes_ready = False
         if self._is_implicit:
             await self._end_implicit("ROLLBACK")
@@ -302,7 +310,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         return result
 
     async def commit_implicit(self, running_id: int) -> None:
-        """Commit the transaction that the connection has begun by itself, if there is one."""
+        """Commit the implicit transaction, if there is one."""
         if self._is_implicit and self._state.status is TransactionStatus.ACTIVE:
             if not self.session.running_id:
                 self.session.begin_statement(running_id, "COMMIT")
@@ -596,3 +604,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if (encoding := self._state.settings.encoding) is not None:
             messages = [from_client(kind, fields, encoding) for kind, fields in messages]
         self._inbox += list(starmap(decode_message, joined_rows(messages) if self.is_reading_input else messages))
+
+
+def reported_settings(settings: Settings, told: Settings | None = None) -> bytes:
+    """Encode a ParameterStatus for each reported setting that differs from what the client was told."""
+    changed = [name for name in _REPORTED if told is None or told[name.lower()] != settings[name.lower()]]
+    return b"".join([parameter_status(name, settings[name.lower()]) for name in changed])

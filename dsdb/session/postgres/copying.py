@@ -12,8 +12,7 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
-from dsdb.protocol.postgres.copy_batches import copy_messages
-from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter
+from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import COPY_DONE, ClientMessage, CopyData, CopyFail, copy_data, copy_response, copy_row
 from dsdb.session.limits import SessionLimits
@@ -36,11 +35,11 @@ SMALL_BYTES = 64 << 10
 """Rows up to this size are parsed without a thread."""
 PART_ROWS = 2_048
 PART_BYTES = 128 << 10
-"""Rows, or bytes of their columns, that are printed at once: some milliseconds of work."""
+"""Rows, or bytes of their columns, that are encoded in one step: some milliseconds of work."""
 
 
 class CopyConnection(Protocol):
-    """What COPY needs of its connection."""
+    """The methods of a connection that COPY uses."""
 
     session: Session
 

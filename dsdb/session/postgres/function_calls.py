@@ -8,8 +8,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from dsdb.protocol.postgres.messages import FunctionCall, function_result
-from dsdb.session.postgres.parameters import decoded_parameters
-from dsdb.session.postgres.portals import OpenRows
+from dsdb.session.postgres.portals import OpenRows, decoded_parameters
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProtocolViolationError, UndefinedFunctionError
@@ -26,7 +25,7 @@ _FIRST_OWN_OID = 16_384
 
 
 class CallConnection(Protocol):
-    """What a call needs of its connection."""
+    """The methods of a connection that a call uses."""
 
     session: Session
 
@@ -34,7 +33,7 @@ class CallConnection(Protocol):
         """Run a statement."""
 
     async def commit_implicit(self, running_id: int) -> None:
-        """Commit the transaction that the connection has begun by itself."""
+        """Commit the implicit transaction."""
 
     def queue_rows(self, data: bytes) -> None:
         """Queue encoded rows.  Raises OutOfMemoryError."""

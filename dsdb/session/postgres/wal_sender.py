@@ -1,7 +1,7 @@
 """Streams the transactions of a replication slot to a consumer, and stores how far the consumer has confirmed them.
 
     CommitStream ─▶ XLogData, and a keepalive after each step ─▶ consumer
-    slot's row ◀─ now and then ─ flushed position ◀─ standby status updates
+    slot's row ◀─ periodically ─ flushed position ◀─ standby status updates
 
 Invariants:
 - A keepalive names a position only after all transactions before it were sent.
@@ -32,7 +32,7 @@ from dsdb.storage.timestamp import Timestamp
 log = logging.getLogger("dsdb.publishing")
 
 TICK_S = 0.5
-"""Time between two looks at the confirmed position, and at the consumer's silence."""
+"""Interval of the checks of the confirmed position and of the consumer's timeout."""
 IDLE_STORE_S = 10.0
 """A position that has passed no transaction is stored only this often."""
 SILENCE_S = 5.0
@@ -108,7 +108,7 @@ class WalSender:
                 await self._flush()
 
     async def _send_keepalive(self, *, wants_reply: bool) -> None:
-        """Send one, unless other messages are on their way."""
+        """Send a keepalive, unless other messages are on their way."""
         if not self._sending.locked():
             async with self._sending:
                 self._connection.queue(keepalive(self._info.sent, self._services.now(), wants_reply=wants_reply))

@@ -113,7 +113,7 @@ class _CopyFrom(ABC):
 
 
 class CopyPlan(_CopyFrom):
-    """Inserts the rows, or keeps them as a part of an import."""
+    """Inserts the rows, or stages them as a part of an import."""
 
     def _bind(self, target: Target, positions: Sequence[int], binder: StatementBinder) -> None:
         check_write(binder, target, Right.INSERT, positions)

@@ -1,4 +1,4 @@
-"""The options of COPY FROM that concern single values: ON_ERROR ignore, and DEFAULT.
+"""The options of COPY FROM for bad and missing values: ON_ERROR ignore, and DEFAULT.
 
     texts ─▶ DEFAULT_MARK becomes NULL ─▶ convert, and leave out the rows that fail ─▶ compute the marked defaults
 
@@ -34,7 +34,7 @@ from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.times.clock import read_by_clock
 
 NOTICES_MAX = 10_000
-"""LOG_VERBOSITY verbose names so many rows.  The last notice counts all."""
+"""LOG_VERBOSITY verbose names at most this many rows.  The last notice counts all."""
 _SHOWN_CHARS_MAX = 100
 _REASON = "due to data type incompatibility"
 

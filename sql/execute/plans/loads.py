@@ -1,10 +1,10 @@
 """Arrow batches as the source of an INSERT: those of COPY, data frames and imports, of CREATE TABLE AS, and of a table's rewrite.
 
-    batches in the columns' types ─▶ defaults and numbers, as columns ─▶ the other steps, as columns if each has that form
+    batches in the columns' types ─▶ defaults and sequence values, vectorised ─▶ the other steps, vectorised if all can be
 
 Invariants:
 - Only one batch is held at a time.
-- If the column forms refuse a row, the error names it, counted from 1 in the order of arrival.
+- If a vectorised step refuses a row, the error names it, counted from 1 in the order of arrival.
 """
 
 from collections.abc import AsyncGenerator, Collection, Sequence
@@ -101,7 +101,7 @@ class Loading:
         return writing.count
 
     async def stage(self, batches: Batches, job_id: int, after: int) -> int:
-        """Keep whole rows for the end of an import, which has so many already.  They take all steps then."""
+        """Stage complete rows of an import, after those that it has already.  FINISH runs all write steps on them."""
         writing, staged = self._writing, TableWriter(staged_table(self._writing.writer.table, job_id))
         writing.source_rows = after
         async with aclosing(self._proposed(batches)) as proposed, open_changes(staged, self._execution) as changes:
@@ -126,7 +126,7 @@ class Loading:
                     self._writing.source_rows += batch.num_rows
 
     async def _checked(self, batch: pa.RecordBatch) -> pa.RecordBatch:
-        """Complete and check rows.  After an error, the row forms find the first wrong one."""
+        """Complete and check rows.  After an error, the row-by-row steps find the first bad one."""
         try:
             return await self._check.columns(None, batch, self._writing)
         except SqlError:

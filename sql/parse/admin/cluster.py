@@ -92,3 +92,7 @@ def parse_set_cluster(parser: Parser) -> SetClusterStatement:
     name = parser.word()
     parser.expect_one("=", "TO")
     return SetClusterStatement(name=name, value=None if parser.take("DEFAULT") else take_setting_value(parser))
+
+
+class CheckpointStatement(msgspec.Struct, frozen=True):
+    """CHECKPOINT."""

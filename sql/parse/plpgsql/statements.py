@@ -6,7 +6,7 @@ Each function for a statement begins after the statement's first word, and ends 
 from collections.abc import Callable
 
 from dsdb.sql.errors import SqlSyntaxError, StatementTooComplexError
-from dsdb.sql.parse.plpgsql import commands, messages
+from dsdb.sql.parse.plpgsql import commands
 from dsdb.sql.parse.plpgsql.commands import Place, parse_arguments, parse_query
 from dsdb.sql.parse.plpgsql.declarations import parse_declarations
 from dsdb.sql.parse.plpgsql.syntax import (
@@ -88,7 +88,7 @@ def _block(reader: Reader, label: str | None, depth: int) -> Block:
             codes: list[str] = []
             reader.expect("when")
             while not codes or reader.take("or"):
-                codes += messages.parse_condition(reader, allows_others=True)[1]
+                codes += commands.parse_condition(reader, allows_others=True)[1]
             reader.expect("then")
             handlers.append(Handler(tuple(codes), _statements(reader, depth)))
     reader.expect("end")
@@ -228,7 +228,7 @@ def _return(reader: Reader, place: Place) -> Return | ReturnQuery:
 
 
 _SIMPLE: dict[str, Callable[[Reader, Place], Statement]] = {
-    "assert": messages.parse_assert,
+    "assert": commands.parse_assert,
     "call": commands.parse_call,
     "close": commands.parse_close,
     "commit": commands.parse_end_transaction,
@@ -236,11 +236,11 @@ _SIMPLE: dict[str, Callable[[Reader, Place], Statement]] = {
     "execute": commands.parse_execute,
     "exit": _exit,
     "fetch": commands.parse_fetch,
-    "get": messages.parse_diagnostics,
+    "get": commands.parse_diagnostics,
     "move": commands.parse_fetch,
     "open": commands.parse_open,
     "perform": commands.parse_perform,
-    "raise": messages.parse_raise,
+    "raise": commands.parse_raise,
     "return": _return,
     "rollback": commands.parse_end_transaction,
 }

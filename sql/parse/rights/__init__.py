@@ -1,1 +1,1 @@
-"""The statements about roles, their rights, and the policies of rows."""
+"""The statements about roles, their rights, and row-level security policies."""

@@ -23,9 +23,9 @@ _FLAGS = {
 
 
 class RoleOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """What CREATE and ALTER ROLE say about a role.
+    """The options of CREATE and ALTER ROLE.
 
-    flags: by field of `RoleDescriptor`; connections_max, password, valid_until: `msgspec.UNSET` if the statement is silent, and None to
+    flags: by field of `RoleDescriptor`; connections_max, password, valid_until: `msgspec.UNSET` if the statement omits it, and None to
     remove the password; groups: roles that it becomes a member of; members, admins: roles that become members of it.
     """
 

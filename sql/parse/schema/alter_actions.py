@@ -195,7 +195,7 @@ class SetReplicaIdentity(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class KeepAsItIs(msgspec.Struct, frozen=True, kw_only=True):
-    """An action that asks for what always holds, as SET TABLESPACE pg_default does."""
+    """An action without an effect, such as SET TABLESPACE pg_default."""
 
 
 StorageAction: TypeAlias = SetParameters | SetStatistics | SetColumnStorage | ClusterOn | KeepAsItIs

@@ -158,7 +158,7 @@ def _action(parser: Parser, kind: str) -> AlterAction:
 
 
 def _unknown_action(parser: Parser, kind: str) -> SqlError:
-    """Return the error for an action that only PostgreSQL has, or nobody."""
+    """Return the error for an unsupported or unknown action."""
     action = "ALTER COLUMN" if parser.is_at("ALTER") else next((each for each in _MISSING_ACTIONS if parser.is_at(*each.split())), None)
     if action is None:
         return parser.error()

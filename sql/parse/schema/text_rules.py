@@ -1,4 +1,4 @@
-"""Parses the statements about the rules by which text is ordered and searched: collations and text search configurations.
+"""Parses the statements about collations and text search configurations.
 
 CREATE COLLATION [IF NOT EXISTS] name (option [= value], …) | FROM other        ALTER COLLATION name REFRESH VERSION
 CREATE TEXT SEARCH CONFIGURATION name (COPY = other | PARSER = default)

@@ -19,7 +19,7 @@ DEFAULT_MARK = "\x01"
 
 
 class ValueOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """PostgreSQL's options for single values.
+    """PostgreSQL's options for bad and missing values.
 
     skips_rows: ON_ERROR ignore; rejects_max: REJECT_LIMIT, 0 for none; verbosity: LOG_VERBOSITY; has_defaults: DEFAULT_MARK may come.
     """

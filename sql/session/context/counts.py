@@ -3,7 +3,7 @@
 Invariants:
 - Work counts when it is done, also if it is then rolled back or repeated.  Only the estimates of a table's rows wait for the commit.
 
-Not here: the counters (`dsdb.sql.ports.counters`), and the times of sessions (`dsdb.session.session_times`).
+Not here: the counters (`dsdb.sql.ports.counters`), and the times of sessions (`dsdb.session.session`).
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """Rows as values: RECORD, composite types and the row types of tables.  Each form is made of the forms of the fields.
 
-Not here: the text of a row (`record_format`), and its binary form, which names the oids of types (`dsdb.protocol.postgres.row_values`).
+Not here: the text of a row (`record_format`), and its binary form, which names the oids of types (`dsdb.protocol.postgres.values`).
 """
 
 from collections.abc import Callable

@@ -19,16 +19,16 @@ from dsdb.sql.errors import InvalidPasswordError, ProtocolViolationError, SqlErr
 from dsdb.sql.passwords.scram import ServerExchange
 
 
-async def greet_native(
+async def accept_native(
     stream: trio.abc.Stream, data: bytes, admission: Admission, *, client: Client, deadline: float
 ) -> NativeConnection | None:
     """Do the handshake.  Return None if the client is refused, disconnects, or sends no Hello in time.
 
-    data: the bytes that have been read; deadline: for the whole greeting, in trio's time.
+    data: the bytes that have been read; deadline: for the whole handshake, in trio's time.
     """
     try:
         with trio.move_on_at(deadline):
-            return await _Greeting(stream, admission).open(data, client)
+            return await _Handshake(stream, admission).open(data, client)
     except ProtocolError as error:
         await send_last(stream, final_error(ProtocolViolationError(str(error))), admission.limits)
     except SqlError as error:
@@ -38,7 +38,7 @@ async def greet_native(
     return None
 
 
-class _Greeting:
+class _Handshake:
     """The messages before the first statement."""
 
     def __init__(self, stream: trio.abc.Stream, admission: Admission) -> None:

@@ -60,12 +60,12 @@ _OPTION_WORD = re.compile(r"(?:\\.?|[^\s\\])+", re.ASCII | re.DOTALL)
 _ESCAPED = re.compile(r"\\(.?)", re.DOTALL)
 
 
-async def greet_postgres(
+async def accept_postgres(
     stream: trio.abc.Stream, data: bytes, admission: Admission, *, client: Client, deadline: float
 ) -> PostgresConnection | None:
     """Do the handshake.  Return None if the client is refused, only cancels a statement, disconnects, or is too slow.
 
-    data: the bytes that have been read; deadline: for the whole greeting, in trio's time.
+    data: the bytes that have been read; deadline: for the whole handshake, in trio's time.
     """
     try:
         with trio.move_on_at(deadline):
@@ -106,8 +106,8 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
         connection: PostgresConnection = ReplicationConnection(stream, session, admission.limits, reader, admission.publisher)
     else:
         connection = PostgresConnection(stream, session, admission.limits, reader=reader)
-    greeting = [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid, session.cancel_secret)]
-    connection.begin(b"".join(greeting), b"" if client.needs_password else data)
+    handshake = [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid, session.cancel_secret)]
+    connection.begin(b"".join(handshake), b"" if client.needs_password else data)
     return connection
 
 
