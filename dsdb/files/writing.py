@@ -155,7 +155,7 @@ class CsvWriter(_TextWriter):
         super().__init__(out, columns)
         self._options = options
         special = re.escape(options.delimiter + options.quote) + "\r\n"
-        # Quote tabs, \N and \. too, because without quotes the file could be taken for PostgreSQL's text format (`stdin_format`).
+        # Quote tabs, \N and \. too, because without quotes the file could be taken for PostgreSQL's text format (`pipes`).
         self._has_special = re.compile(rf"[{special}\t]|\A\\[N.]\Z").search
         if options.header:
             out.write((options.delimiter.join(self._quoted(column.name) for column in columns) + "\n").encode())

@@ -3,6 +3,8 @@
 import csv
 import io
 import re
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -240,6 +242,16 @@ def test_options_have_two_spellings() -> None:
     older = read_copy("copy a.b(\"X y\",Z) from 'it''s.csv' CSV HEADER DELIMITER AS ';' NULL AS 'n,l'")
     assert listed == older == read_copy("COPY a.b (\"X y\", z) FROM 'it''s.csv' (format csv, header, delimiter ';', null 'n,l')")
     assert (listed.file, listed.columns, listed.options["null"]) == ("it's.csv", ("X y", "z"), "n,l")
+
+
+def test_values_of_options_need_no_quotes() -> None:
+    copy = read_copy(r"COPY t FROM 'x' (ENCODING utf-16le, DELIMITER=| NULL \N, SHEET = 2024Q1, DATE_FORMAT DD/MM/YYYY)")
+    assert copy.options == {"encoding": "utf-16le", "delimiter": "|", "null": r"\N", "sheet": "2024Q1", "date_format": "DD/MM/YYYY"}
+
+
+def test_a_client_parses_copy_without_the_libraries_of_a_node() -> None:
+    program = "import sys; from dsdb.driver.copying import read_copy; read_copy('COPY (SELECT 1) TO STDOUT'); print(*sys.modules)"
+    assert {"sqlglot", "trio"}.isdisjoint(subprocess.check_output([sys.executable, "-c", program], text=True).split())
 
 
 def test_generated_columns_are_left_out_and_the_options_of_postgres_hold(connection: Connection) -> None:
