@@ -48,7 +48,7 @@ from dsdb.sql.replication.slots import check_may_replicate
 from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
 from dsdb.sql.session.commands.settings import begin_settings
 from dsdb.sql.session.context.execution import StatementServices
-from dsdb.sql.session.state.cursor import Cursor
+from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import SqlType

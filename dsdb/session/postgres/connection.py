@@ -91,9 +91,9 @@ from dsdb.sql.parse.transfer.copy_command import CopyCommand, split_copies
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
+from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.cursors import DuplicateCursorError, UndefinedCursorError
 from dsdb.sql.session.state.result import Parameter, Result
-from dsdb.sql.session.state.setting_values import Settings
 from dsdb.sql.statements.prepared import PreparedCall, check_columns
 from dsdb.sql.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.text.scanner import masked

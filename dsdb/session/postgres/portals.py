@@ -5,7 +5,7 @@ can describe and read a cursor as a portal.
 
 A text parameter without a declared type gets its type from the context, as a quoted literal does.
 
-Not here: the forms of values (`dsdb.protocol.postgres.values`), and users' types (`dsdb.sql.statements.declared_types`).
+Not here: the forms of values (`dsdb.protocol.postgres.values`), and users' types (`dsdb.sql.statements.describe`).
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -29,7 +29,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
-from dsdb.sql.statements.declared_types import needs_conversion, sent_type
+from dsdb.sql.statements.describe import needs_conversion, sent_type
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted
