@@ -22,3 +22,7 @@ def search():
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_answers_are_those_of_postgres(search, kind, seeds):
     assert "\n".join([text for seed in seeds for text in search.differences(kind, seed)]) == ""
+
+
+def test_a_condition_does_not_fail_for_a_row_that_intersect_removes(search):
+    assert search.differences("filters", 2100831) == []

@@ -208,12 +208,9 @@ def _with_condition(query: Query, condition: exp.Expr) -> Query | None:
 def may_filter_sides(query: Compound, condition: exp.Expr) -> bool:
     """Tell whether the sides of a set operation may test a condition on its columns in its place.
 
-    The condition must not fail for a row that EXCEPT removes, nor tell the equal rows of two sides apart, as '1 mon' and '30 days'.
+    The condition must not fail for a row that EXCEPT or INTERSECT removes, nor tell equal rows apart, as '1 mon' and '30 days'.
     """
-    if query.operator is SetOperator.UNION or is_harmless(condition):
-        return True
-    named = [node for name, node in columns_in([condition]).items() if name in query.columns]
-    return query.operator is SetOperator.INTERSECT and all(map(_has_one_spelling, named))
+    return query.operator is SetOperator.UNION or is_harmless(condition)
 
 
 def _has_one_spelling(value: exp.Expr) -> bool:
