@@ -105,7 +105,7 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     elements: Callable[..., Iterable[Any]] | None = None
     """The Python function of a set-returning function (`sets`)."""
     has_effect: bool = False
-    """Whether the row executor must await it (`execute.operators.effects`).  Then it has neither `engine` nor `evaluate`."""
+    """Whether the row executor must await it (`statements.effects`).  Then it has neither `engine` nor `evaluate`."""
     reads_catalog: bool = False
     """Whether `evaluate` takes the session's number as a last argument (`catalog_functions`)."""
     setting: str | None = None
