@@ -15,8 +15,8 @@ from dsdb.env.clock import SystemClock
 from dsdb.files import object_stores
 from dsdb.files.folders import Folder
 from dsdb.jobs import backup_schedules
-from tests.driver.object_store import ObjectStore
-from tests.driver.test_changefeeds import wait_for
+from tests.files.object_store import ObjectStore
+from tests.jobs.test_changefeeds import wait_for
 
 PATIENCE_S = 60
 

@@ -1,4 +1,4 @@
-"""Writes PostgreSQL's answers to expressions of two operators, for tests/sql/test_precedence.py.
+"""Writes PostgreSQL's answers to expressions of two operators, for tests/sql/parse/test_precedence.py.
 
 python -m tests.differential.precedence
 

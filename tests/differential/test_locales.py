@@ -14,7 +14,7 @@ from dsdb.cli.dump import dump, load
 from dsdb.testing.server import Server
 from tests.differential.pg_dump import entries, installed_tools, new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
-from tests.sql.test_database_locales import LOCALE, SCRIPT
+from tests.sql.catalog.test_database_locales import LOCALE, SCRIPT
 
 pytestmark = pytest.mark.long
 

@@ -14,7 +14,6 @@ from typing import Any
 
 import pyarrow as pa
 import pytest
-from scripted import Node
 
 import dsdb
 from dsdb.driver import results
@@ -24,6 +23,7 @@ from dsdb.driver.target import Target
 from dsdb.protocol.messages import Execute, Ping, encode_message
 from dsdb.session import SessionLimits
 from tests.driver.breaking_proxy import BreakingProxy
+from tests.session.scripted import Node
 
 
 @pytest.fixture

@@ -9,11 +9,11 @@ import polars as pl
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from scripted import Node
 
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.driver.named_tables import names_in, with_files
+from tests.session.scripted import Node
 
 everywhere = pa.table({"n": [1, 2]})
 stored = pa.table({"n": [99]})

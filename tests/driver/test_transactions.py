@@ -5,13 +5,13 @@ from collections.abc import Callable, Iterator
 
 import pytest
 import trio
-from scripted import Node
 
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.driver.wire import WireClosedError
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from tests.driver.breaking_proxy import BreakingProxy
+from tests.session.scripted import Node
 from tests.sql.conformance import LocalDatabase
 
 

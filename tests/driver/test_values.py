@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from scripted import Node
 
 import dsdb
 from dsdb.driver.adapt import dump_parameters
@@ -21,6 +20,7 @@ from dsdb.driver.target import Target, parse_target
 from dsdb.driver.values import Shape
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import VECTORS, SqlType, TypeName, plain_type
+from tests.session.scripted import Node
 
 DAYS_MAX = 100_000
 

@@ -4,8 +4,8 @@ import trio
 
 from dsdb.env.pacer import SHARE_FIRST, SHARE_MIN
 from tests.node.hosts import Hosts, simulate
-from tests.node.test_advisory_locks import Background, two_nodes
 from tests.sim.advisory_sessions import open_session
+from tests.sql.locks.test_advisory_locks import Background, two_nodes
 
 
 def test_all_nodes_yield_to_the_traffic_of_one_except_for_work_that_it_waits_for() -> None:

@@ -1,8 +1,8 @@
 """Planted faults in block intents among other rows (rule 48) that the protocol simulator must find: `make mutants`.
 
 Not here, because seeds need more than minutes for them, or because no client could tell:
-- Reads during a write stall: `tests/store/test_blocks_among_rows.py` finds them.
-- A resolution that runs out of time and forgets earlier spans: `tests/store/test_block_intents.py` finds it.
+- Reads during a write stall: `tests/store/transactions/test_blocks_among_rows.py` finds them.
+- A resolution that runs out of time and forgets earlier spans: `tests/store/transactions/test_block_intents.py` finds it.
 - A block that overtakes a lock: `tests/txn/test_block_changes.py` finds it.
 """
 

@@ -1,4 +1,4 @@
-"""Planted faults in skipping dead spans and old versions (rule 46).  `tests/storage/test_dead_spans.py` finds `PLANTS`.
+"""Planted faults in skipping dead spans and old versions (rule 46).  `tests/storage/columnar/test_dead_spans.py` finds `PLANTS`.
 
 The simulator finds `MUTANTS` too, with `queue_clients`: `make mutants`.
 """

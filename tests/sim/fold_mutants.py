@@ -2,7 +2,7 @@
 
 Not here:
 - Tombstones over blocks that are collected too soon, and histories that are dropped.  Seeds need more than minutes for them, because old
-  rows are folded first and all replicas drop the same.  `tests/storage/test_columnar_model.py` finds them.
+  rows are folded first and all replicas drop the same.  `tests/storage/columnar/test_columnar_model.py` finds them.
 - Blocks of a Raft snapshot that the replica does not notice.  Its next fold notices them within a second.
 - Folding versions above the resolved timestamp.  This is no fault: the versions of a key stay in order, and reads of the past find them
   in the history.

@@ -1,8 +1,8 @@
 """Planted faults in block intents (rule 33) that the protocol simulator must find: `make mutants`.
 
 Not here, because seeds need more than minutes for them:
-- A batch that cuts a block twice and takes the second cut from the engine's old copy: `tests/storage/test_cut_blocks.py` finds it.
-- Abandoned block intents that no request meets and no task resolves: `tests/store/test_block_intents.py` finds them.
+- A batch that cuts a block twice and takes the second cut from the engine's old copy: `tests/storage/columnar/test_cut_blocks.py` finds it.
+- Abandoned block intents that no request meets and no task resolves: `tests/store/transactions/test_block_intents.py` finds them.
 """
 
 import sys

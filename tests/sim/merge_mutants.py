@@ -68,4 +68,4 @@ MUTANTS = (
     Mutant(right_ranges_are_unfrozen_without_asking, ("merge", "merge", "members"), seconds=40.0),
     Mutant(attempts_merge_after_they_were_given_up, ("late merge", "split"), seconds=20.0),
 )
-"""`tests/store/test_merges.py` finds the others, which need a certain order of requests."""
+"""`tests/store/range_changes/test_merges.py` finds the others, which need a certain order of requests."""

@@ -2,7 +2,6 @@
 
 import pytest
 import trio
-from store_cluster import Cluster, simulate
 
 from dsdb.flow.leaders import LeaderLookup, LeadersReply, LeadersRequest
 from dsdb.kv.errors import KvError
@@ -12,6 +11,7 @@ from dsdb.ranges import CachedRange
 from dsdb.rpc import NotSent
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.store_config import StoreConfig
+from tests.store.store_cluster import Cluster, simulate
 
 RANGES = 80
 WAKES_PER_S = 10.0

@@ -4,7 +4,6 @@ import random
 
 import pytest
 import trio
-from store_cluster import Cluster, simulate
 
 from dsdb.kv.errors import AmbiguousResult, KvError, NotLeaseholder, Unavailable
 from dsdb.kv.ids import RangeId, StoreId
@@ -23,6 +22,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.storage.versions import View
 from dsdb.store import StoreConfig
+from tests.store.store_cluster import Cluster, simulate
 
 TABLES = RangeId(2)
 

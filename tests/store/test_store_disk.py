@@ -6,7 +6,6 @@ from contextlib import aclosing
 
 import pytest
 import trio
-from store_cluster import Cluster, simulate
 
 from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError
 from dsdb.kv.ids import NodeId, RangeId, StoreId
@@ -17,6 +16,7 @@ from dsdb.storage.errors import DiskError, DiskFullError, StoreFormatError, Writ
 from dsdb.store import Store, StoreConfig, StoreIdentity, read_identity
 from dsdb.store.reports.range_load import SplitCandidate, SplitKind
 from tests.sim.rotting_engine import RottingEngine
+from tests.store.store_cluster import Cluster, simulate
 
 TABLES = RangeId(2)
 

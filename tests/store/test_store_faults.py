@@ -4,7 +4,6 @@ import random
 
 import pytest
 import trio
-from store_cluster import Cluster, descriptor_for, simulate
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import AmbiguousResult, Conflict, DiskTrouble, KvError, Refused
@@ -16,6 +15,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import DiskFullError, WriteStallError
 from dsdb.storage.keys import point_span
 from dsdb.store import Store, StoreConfig
+from tests.store.store_cluster import Cluster, descriptor_for, simulate
 
 TABLES = RangeId(2)
 KEYS = [b"\x10key%d" % number for number in range(6)]

@@ -3,8 +3,6 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from store_cluster import Cluster, simulate
-
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import (
     EndTxnRequest,
@@ -30,6 +28,7 @@ from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
 from dsdb.store import Store, StoreConfig
+from tests.store.store_cluster import Cluster, simulate
 
 LEFT, RIGHT = RangeId(2), RangeId(3)
 BORDER = b"\x10m"

@@ -1,4 +1,4 @@
-# LOCK TABLE lasts until the end of its transaction.  `tests/node/test_table_locks.py` shows how other statements wait for it.
+# LOCK TABLE lasts until the end of its transaction.  `tests/sql/locks/test_table_locks.py` shows how other statements wait for it.
 
 CREATE ROLE ann LOGIN; CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE u (id INT); CREATE VIEW v AS SELECT * FROM t; CREATE SEQUENCE s;
 ---

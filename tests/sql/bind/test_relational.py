@@ -1,0 +1,90 @@
+"""Visiting and replacing reach all fields of the relational nodes, and change no tree."""
+
+import dataclasses
+import typing
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+import trio
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import column_for
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.relational import EngineRows, Query, Relational, TableInput
+from dsdb.sql.bind.rewriting import column_names, find_relations, nodes_in, relations_in, transformed, with_scalars_rewritten
+from dsdb.sql.bind.statements.bound_statement import bind_statement
+from dsdb.sql.catalog.catalog_rows import load_catalog
+from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.parse.trees import find_all
+from tests.sql.bind.test_bound_statements import with_table
+
+TEXTS = (
+    "SELECT DISTINCT ON (a.id + 1) count(*) FROM p a LEFT JOIN p b ON a.id < b.id WHERE a.id IN (SELECT id FROM p) "
+    "GROUP BY ROLLUP (a.id, b.id) HAVING sum(b.id) > 0 ORDER BY a.id + 1 LIMIT (SELECT max(id) FROM p) OFFSET (SELECT min(id) FROM p)",
+    "WITH RECURSIVE r(n) AS (SELECT id FROM p UNION SELECT n + 1 FROM r) SELECT n FROM r EXCEPT SELECT g FROM p, generate_series(1, id) g",
+    "SELECT ARRAY(SELECT (SELECT v) FROM (VALUES (id), (id + 1)) t(v)) FROM p FOR UPDATE",
+    "WITH d AS (DELETE FROM p RETURNING id) UPDATE p SET id = id + 1 WHERE EXISTS (SELECT FROM d WHERE d.id = p.id) RETURNING id",
+)
+
+
+@pytest.fixture(scope="module")
+def trees() -> list[Query]:
+    async def main() -> list[Query]:
+        database, session = await with_table()
+        catalog = await load_catalog(database.services.begin())
+        bound = [bind_statement(parse_statements(text)[0], StatementBinder(catalog, session, (), 0)) for text in TEXTS]
+        database.close()
+        return [each.tree for each in bound if isinstance(each, WholeQuery)]
+
+    return trio.run(main)
+
+
+def contents(value: object) -> Iterator[object]:
+    """Yield all that a tree holds, by its declared fields and without its methods."""
+    yield value
+    if isinstance(value, Relational):
+        value = [getattr(value, field.name) for field in dataclasses.fields(value)]
+    elif isinstance(value, exp.Expr):
+        value = list(value.args.values())
+    for part in value if isinstance(value, list | tuple) else ():
+        yield from contents(part)
+
+
+def names(parts: typing.Iterable[object], class_: type[exp.Column | TableInput] = exp.Column) -> list[str]:
+    return sorted(part.name for part in parts if isinstance(part, class_))
+
+
+def test_the_statements_have_each_node_of_the_binder_and_no_parsed_query(trees: list[Query]) -> None:
+    classes = set(map(type, contents(trees)))
+    assert set(typing.get_args(Relational)) - classes == {EngineRows}
+    assert not [each for each in classes if issubclass(each, exp.Query | exp.DML | exp.Table | exp.Alias)]
+
+
+def test_visits_find_all_parts(trees: list[Query]) -> None:
+    for tree in trees:
+        assert Counter(relations_in(tree)) == Counter(part for part in contents(tree) if isinstance(part, Relational))
+        assert names(nodes_in(tree)) == names(contents(tree))
+        # The checks of rights count on all walks entering sub-queries.
+        for scalar in tree.scalars():
+            assert names(find_all(scalar, exp.Column)) == names(scalar.walk()) == names(contents(scalar))
+
+
+def test_all_scalars_are_replaced(trees: list[Query]) -> None:
+    for tree in trees:
+        before = names(contents(tree))
+        changed = with_scalars_rewritten(tree, lambda node: column_for(f"x{node.name}", node) if isinstance(node, exp.Column) else None)
+        assert names(contents(changed)) == [f"x{name}" for name in before]
+        assert column_names([changed]).isdisjoint(before)
+        assert names(contents(tree)) == before
+        assert with_scalars_rewritten(tree, lambda _: None) is tree
+
+
+def test_all_tables_are_replaced(trees: list[Query]) -> None:
+    for tree in trees:
+        before = names(find_relations(tree, TableInput), TableInput)
+        changed = transformed(tree, lambda node: TableInput(f"x{node.name}", node.columns) if isinstance(node, TableInput) else node)
+        assert names(contents(changed), TableInput) == [f"x{name}" for name in before]
+        assert names(contents(tree), TableInput) == before
+        assert transformed(tree, lambda node: node) is tree

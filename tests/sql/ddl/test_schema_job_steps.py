@@ -1,0 +1,219 @@
+"""Jobs of schema changes: rewrites are jobs too, and a job that cannot succeed is undone."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+import pytest
+import trio
+
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.catalog_rows import load_catalog
+from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.jobs.claims import Claim
+from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
+from dsdb.sql.ddl.tables import rewrite
+from dsdb.sql.ddl.tables.online import online_change
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change
+from dsdb.sql.ddl.tables.online.statement_job import StatementJob
+from dsdb.sql.ddl.tables.online.table_work import TableWork
+from dsdb.sql.errors import ForeignKeyViolationError, SqlError, UnknownOutcomeError
+from tests.sql.conformance import telling
+from tests.sql.ddl.test_ddl_transactions import Client
+from tests.sql.ddl.test_online_changes import at_each_version, run
+
+REWRITE = "ALTER TABLE t ALTER a TYPE NUMERIC USING a + 100"
+_replace = msgspec.structs.replace
+
+
+async def table_of(client: Client) -> TableDescriptor:
+    return (await load_catalog(client.database.services.begin())).tables(1)[0]
+
+
+async def job_of(client: Client) -> SchemaJob:
+    return (await schema_jobs(client.database.services.begin()))[-1]
+
+
+async def take_over(client: Client) -> None:
+    await client.database.catalogs.renew()
+    services = client.database.services
+    await OnlineChange(
+        Claim(await job_of(client), services.catalogs.node_id, services.begin), services, client=None, committed=lambda: None
+    ).run()
+
+
+async def abandon(change: str, one: Client, two: Client) -> None:
+    """Begin a change at node 1, which stops at its first version."""
+
+    async def stop(_: int) -> None:
+        one.database.services.is_stopping = True
+        scope.cancel()
+
+    notify = one.database.catalogs._notify
+    at_each_version(one, two, stop)
+    with trio.CancelScope() as scope, pytest.raises(UnknownOutcomeError):
+        await one.run(change)
+    one.database.catalogs._notify = notify
+    two.database.catalogs._notify = telling(one.database.catalogs)
+
+
+def after_copying(monkeypatch: pytest.MonkeyPatch, act: Callable[[], Awaitable[None]]) -> None:
+    """Call a function once, when a rewrite has written its rows."""
+    fill = rewrite.Load.fill
+
+    async def write_and_act(*arguments: Any, **options: Any) -> None:
+        monkeypatch.setattr(rewrite.Load, "fill", fill)
+        await fill(*arguments, **options)
+        await act()
+
+    monkeypatch.setattr(rewrite.Load, "fill", write_and_act)
+
+
+def test_a_rewrite_goes_on_at_another_node_with_its_settings_and_behind_no_old_fence() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await one.run("SET app.step = '100'")
+        await abandon("ALTER TABLE t ALTER a TYPE NUMERIC USING a + current_setting('app.step')::INT", one, two)
+        await one.database.catalogs.fence([await table_of(one)], b"its transaction")
+        await take_over(two)
+        assert await two.run("SELECT id FROM t WHERE a = 103 AND id < 10 ORDER BY id") == [(3,), (8,)]
+        assert (await job_of(two)).state is JobState.SUCCEEDED
+        assert await two.run("SHOW CONSISTENCY FROM INDEXES") == []
+
+    run(scenario)
+
+
+def test_a_conversion_keeps_its_time_zone_at_another_node() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await one.run("ALTER TABLE t ADD at TIMESTAMP DEFAULT '2020-03-01'; SET TIME ZONE 'Asia/Tokyo'")
+        await abandon("ALTER TABLE t ALTER at TYPE TIMESTAMPTZ", one, two)
+        await take_over(two)
+        assert await two.run("SELECT DISTINCT at::text FROM t") == [("2020-02-29 15:00:00+00",)]
+
+    run(scenario)
+
+
+def test_a_rewrite_that_two_nodes_run_takes_effect_once() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await abandon("ALTER TABLE t ALTER a TYPE INT USING a + 100", one, two)
+        job, [pending] = await job_of(one), (await table_of(one)).pending
+        await take_over(two)
+        assert pending.whole is not None
+        with pytest.raises(SqlError, match="has ended"):
+            await StatementJob(job, pending.whole, lambda: job, lambda _: None).run("defaultdb", one.database.services)
+        assert await two.run("SELECT max(a) FROM t") == [(104,)]
+
+    run(scenario)
+
+
+def test_one_node_adopts_a_job_and_its_former_owner_stops() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await abandon(REWRITE, one, two)
+        job, begin = await job_of(one), one.database.services.begin
+        former, first, second = Claim(job, job.node_id, begin), Claim(job, 8, begin), Claim(job, 9, begin)
+        assert not await first.take(lambda _: None)
+        assert await first.take(lambda _: {})
+        assert not await second.take(lambda _: {})
+        await former.keep(0.001)
+        await former.release()
+        assert former.scope.cancel_called
+        assert await job_of(one) == first.row
+
+        late = Claim(first.row, 9, begin)
+        await first.store()
+        assert not await late.take(lambda _: {}), "the owner has written a heartbeat since"
+
+    run(scenario)
+
+
+def test_a_rewrite_is_listed_and_can_be_cancelled(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(online_change, "BEAT_S", 0.01)
+
+    async def scenario(one: Client, two: Client) -> None:
+        async def cancel() -> None:
+            while (job := await job_of(two)).rows < 100:  # noqa: ASYNC110  # a heartbeat writes the row
+                await trio.sleep(0.01)
+            assert (job.statement, job.state) == (REWRITE, JobState.RUNNING)
+            txn = two.database.services.begin()
+            put_job(txn, _replace(job, is_cancelled=True))
+            await txn.commit()
+            await trio.sleep_forever()
+
+        before = await table_of(one)
+        after_copying(monkeypatch, cancel)
+        assert (await one.fail(REWRITE)).sqlstate == "57014"
+        assert (await job_of(two)).state is JobState.CANCELLED
+        assert _replace(await table_of(one), version=before.version) == before
+
+    run(scenario)
+
+
+def test_a_rewrite_goes_on_after_truncate() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await abandon(REWRITE, one, two)
+        await two.run("TRUNCATE t; INSERT INTO t VALUES (1, 1, 'x')")
+        await take_over(two)
+        assert await two.run("SELECT a FROM t") == [(101,)]
+
+    run(scenario)
+
+
+def test_a_table_is_dropped_during_its_job_by_a_session_with_a_temporary_table() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await abandon("CREATE INDEX ON t (gone)", one, two)
+        await two.run("CREATE TEMP TABLE scratch (a INT); SET lock_timeout = 100; DROP TABLE t")
+        assert (await two.fail("SELECT * FROM t")).sqlstate == "42P01"
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("broken", [(TableWork, "do"), (online_change, "can_coexist")], ids=["in work", "between versions"])
+def test_a_job_that_meets_a_bug_is_undone(broken: tuple[Any, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    working = getattr(*broken)
+
+    def fail_with_index(*arguments: Any) -> Any:
+        if broken[0] is TableWork or _rises(*arguments):
+            raise ZeroDivisionError
+        return working(*arguments)
+
+    async def scenario(one: Client, two: Client) -> None:
+        await abandon("CREATE INDEX i ON t (gone)", one, two)
+        monkeypatch.setattr(*broken, fail_with_index)
+        with pytest.raises(SqlError, match="internal error"):
+            await take_over(two)
+        assert (await job_of(two)).state is JobState.FAILED
+        table = await table_of(two)
+        assert (table.pending, [index.name for index in table.indexes]) == ((), ["old", "old_unique"])
+
+    run(scenario)
+
+
+def _rises(old: TableDescriptor, new: TableDescriptor) -> bool:
+    return old.indexes[-1].name == new.indexes[-1].name == "i" and old.indexes[-1].state < new.indexes[-1].state
+
+
+@pytest.mark.parametrize(("parent", "state"), [(1, JobState.SUCCEEDED), (999, JobState.FAILED)])
+def test_a_job_that_86c58855_left_with_a_foreign_key_before_its_index_ends(parent: int, state: JobState) -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        async def begin(editor: CatalogEditor) -> None:
+            old = editor.catalog.tables(1)[0]
+            index = IndexDescriptor(index_id=old.next_index_id, name="u", columns=(IndexColumn(2),), is_constraint=True)
+            key = ForeignKeyDescriptor(name="f", columns=(4,), parent_id=old.table_id, parent_columns=(2,))
+            new = _replace(old, indexes=(*old.indexes, index), foreign_keys=(key,), next_index_id=old.next_index_id + 1)
+            begin_change(editor, old, new, "ALTER TABLE t ADD UNIQUE (a), ADD FOREIGN KEY …", one.database.services)
+            _, first_step = editor.changes["table", old.table_id]
+            editor.replace_table(old, _replace(first_step, foreign_keys=(_replace(key, is_valid=False),)))
+
+        await one.run("UPDATE t SET a = id")
+        await one.database.catalogs.change(begin, committed=lambda: None)
+        await one.run(f"INSERT INTO t VALUES (101, 101, 'new', {parent})")
+        with suppress(ForeignKeyViolationError):
+            await take_over(one)
+        table = await table_of(one)
+        assert ((await job_of(one)).state, table.pending) == (state, ())
+        assert [key.is_valid for key in table.foreign_keys] == ([True] if state is JobState.SUCCEEDED else [])
+        await one.run("DELETE FROM t WHERE id = 101")
+
+    run(scenario)

@@ -1,0 +1,246 @@
+"""Ranges merge with their right neighbours, and lose no row, read or outcome, whatever fails on the way."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+import trio
+
+from dsdb.kv.errors import KvError, Unavailable
+from dsdb.kv.ids import RangeId, StoreId
+from dsdb.kv.merge_requests import (
+    FrozenContents,
+    MergeAttempt,
+    MergeRequest,
+    MergeStep,
+    MergeStepReply,
+    MergeStepRequest,
+    ReadFrozenReply,
+    ReadFrozenRequest,
+)
+from dsdb.kv.requests import ChangeReplicasRequest, CommitReply, CommitRequest, DescribeReply, DescribeRequest, SplitRequest, Write
+from dsdb.store import StoreConfig
+from tests.sim import merge_mutants
+from tests.store.store_cluster import Cluster, descriptor_for, simulate
+
+LEFT, RIGHT = RangeId(2), RangeId(50)
+ALL = (1, 2, 3)
+
+
+def key(number: int) -> bytes:
+    return b"\x10%04d" % number
+
+
+async def split(cluster: Cluster) -> MergeAttempt:
+    """Create two ranges with five rows each on three stores, and return the attempt to merge them."""
+    for number in range(10):
+        await cluster.put(key(number), b"x%d" % number)
+    await cluster.replicate(LEFT, [2, 3])
+    await cluster.call(lambda range_id: SplitRequest(range_id, key(5), RIGHT), key(5))
+    await cluster.wait_leaseholder(RIGHT)
+    return attempt_of(cluster)
+
+
+def attempt_of(cluster: Cluster) -> MergeAttempt:
+    left, right = (cluster.store(1).descriptor(range_id) for range_id in (LEFT, RIGHT))
+    assert left is not None
+    assert right is not None
+    return MergeAttempt(left.range_id, left.start_key, left.generation, right.range_id, right.start_key, right.generation)
+
+
+async def step(cluster: Cluster, attempt: MergeAttempt, taken: MergeStep) -> MergeStepReply:
+    range_id = attempt.right if taken in (MergeStep.FREEZE, MergeStep.UNFREEZE) else attempt.left
+    with trio.fail_after(10):
+        while True:
+            for number in ALL:
+                try:
+                    reply = await cluster.store(number).serve(MergeStepRequest(range_id, taken, attempt))
+                except KvError:
+                    continue
+                assert isinstance(reply, MergeStepReply)
+                return reply
+            await trio.sleep(0.02)
+
+
+async def freeze(cluster: Cluster, attempt: MergeAttempt) -> FrozenContents:
+    """Begin a merge, wait until all voters of the right range have frozen it, and return its contents."""
+    assert (await step(cluster, attempt, MergeStep.BEGIN)).is_done
+    frozen = await step(cluster, attempt, MergeStep.FREEZE)
+    assert frozen.is_done
+    replies = [await cluster.store(number).serve(ReadFrozenRequest(RIGHT, attempt, frozen.index, with_contents=True)) for number in ALL]
+    assert isinstance(replies[0], ReadFrozenReply)
+    assert replies[0].contents is not None
+    return replies[0].contents
+
+
+async def finish(cluster: Cluster, attempt: MergeAttempt, contents: FrozenContents) -> None:
+    await cluster.call(lambda _: MergeRequest(LEFT, attempt, contents), key(0))
+
+
+def holder_of(cluster: Cluster, number: int) -> RangeId | None:
+    """Return the range that a store has for a key of the right range."""
+    desc = descriptor_for(cluster.store(number), key(8))
+    return None if desc is None else desc.range_id
+
+
+async def merged_range_has_all_rows(cluster: Cluster) -> None:
+    attempt = await split(cluster)
+    await cluster.put(key(7), b"new")
+    await finish(cluster, attempt, await freeze(cluster, attempt))
+    await cluster.eventually(lambda: [holder_of(cluster, number) for number in ALL] == [LEFT] * 3)
+    assert [await cluster.get(key(number)) for number in (0, 6, 7, 9)] == [b"x0", b"x6", b"new", b"x9"]
+    await cluster.put(key(8), b"later")
+    assert await cluster.get(key(8)) == b"later"
+    assert all(cluster.store(number).descriptor(RIGHT) is None for number in ALL)
+
+
+async def writes_stay_above_reads_of_the_right_range(cluster: Cluster) -> None:
+    """B4: stale read across a range merge."""
+    attempt = await split(cluster)
+    low, read_ts = cluster.oracle.issue(), cluster.oracle.issue()
+    assert await cluster.get(key(7), read_ts) == b"x7"
+    await finish(cluster, attempt, await freeze(cluster, attempt))
+    write = CommitRequest(LEFT, cluster.new_attempt(), low, low, (Write(key(7), b"new"),))
+    reply = await cluster.call(lambda _: write, key(0))
+    assert isinstance(reply, CommitReply)
+    assert reply.ts > read_ts
+    assert await cluster.get(key(7), read_ts) == b"x7"
+
+
+async def commits_repeated_after_a_merge_are_applied_once(cluster: Cluster) -> None:
+    attempt = await split(cluster)
+    txn, first_ts = cluster.new_attempt(), cluster.oracle.issue()
+
+    async def commit() -> CommitReply:
+        reply = await cluster.call(lambda range_id: CommitRequest(range_id, txn, first_ts, None, (Write(key(7), b"once"),)), key(7))
+        assert isinstance(reply, CommitReply)
+        return reply
+
+    ts = (await commit()).ts
+    await finish(cluster, attempt, await freeze(cluster, attempt))
+    assert (await commit()).ts == ts
+
+
+async def an_attempt_that_was_given_up_never_merges(cluster: Cluster) -> None:
+    attempt = await split(cluster)
+    contents = await freeze(cluster, attempt)
+    assert cluster.leaseholder(RIGHT) is None
+    assert (await step(cluster, attempt, MergeStep.GIVE_UP)).is_done
+    with pytest.raises(KvError, match="given up"):
+        await finish(cluster, attempt, contents)
+    await step(cluster, attempt, MergeStep.UNFREEZE)
+    await cluster.put(key(8), b"later")
+    await step(cluster, attempt, MergeStep.FORGET)
+    for late in (MergeStep.BEGIN, MergeStep.FREEZE):
+        assert not (await step(cluster, attempt, late)).is_done
+    with pytest.raises(KvError, match="given up"):
+        await finish(cluster, attempt, contents)
+    assert await cluster.get(key(8)) == b"later"
+    await cluster.eventually(lambda: not any(cluster.store(number).merges.unfinished() for number in ALL))
+
+
+async def a_merged_range_is_never_given_up(cluster: Cluster) -> None:
+    attempt = await split(cluster)
+    await finish(cluster, attempt, await freeze(cluster, attempt))
+    assert not (await step(cluster, attempt, MergeStep.GIVE_UP)).is_done
+
+
+async def a_store_that_was_away_gets_a_raft_snapshot_over_the_right_range(cluster: Cluster) -> None:
+    attempt = await split(cluster)
+    contents = await freeze(cluster, attempt)
+    cluster.kill(StoreId(3))
+    await finish(cluster, attempt, contents)
+    for number in range(30):
+        await cluster.put(key(number % 10), b"later")
+    await cluster.restart(StoreId(3))
+    assert holder_of(cluster, 3) == RIGHT
+    await cluster.eventually(lambda: holder_of(cluster, 3) == LEFT, timeout_s=30)
+    assert cluster.store(3).descriptor(RIGHT) is None
+
+
+async def a_merged_range_is_split_only_after_all_replicas_have_merged(cluster: Cluster) -> None:
+    """Else a late store would get a Raft snapshot of the new range first, and then overwrite it."""
+    attempt = await split(cluster)
+    contents = await freeze(cluster, attempt)
+    cluster.kill(StoreId(3))
+    await finish(cluster, attempt, contents)
+    with pytest.raises(KvError, match="not applied its merge"):
+        await cluster.call(lambda range_id: SplitRequest(range_id, key(7), RangeId(51)), key(7))
+    await cluster.restart(StoreId(3))
+    reply = await step(cluster, attempt, MergeStep.GIVE_UP)
+    assert not reply.is_done
+    for number in ALL:
+        await cluster.store(number).serve(ReadFrozenRequest(LEFT, attempt, reply.index))
+    await step(cluster, attempt, MergeStep.FORGET)
+    await cluster.call(lambda range_id: SplitRequest(range_id, key(7), RangeId(51)), key(7))
+    assert await cluster.get(key(8)) == b"x8"
+
+
+async def a_replica_beside_the_merged_range_is_removed(cluster: Cluster) -> None:
+    await split(cluster)
+    store = await cluster.wait_leaseholder(LEFT)
+    gone = next(number for number in ALL if cluster.store(number) is not store)
+    desc = store.descriptor(LEFT)
+    assert desc is not None
+    await store.serve(ChangeReplicasRequest(LEFT, desc.generation, remove=(StoreId(gone),)))
+    await cluster.eventually(lambda: cluster.store(gone).descriptor(LEFT) is None)
+    reply = await store.serve(DescribeRequest(LEFT))
+    assert isinstance(reply, DescribeReply)
+    right = store.descriptor(RIGHT)
+    assert right is not None
+    left = reply.descriptor
+    attempt = MergeAttempt(LEFT, left.start_key, left.generation, RIGHT, right.start_key, right.generation)
+    await finish(cluster, attempt, await freeze(cluster, attempt))
+    assert cluster.store(gone).merges.unfinished() == [(RIGHT, attempt)]
+    merged = store.descriptor(LEFT)
+    assert merged is not None
+    cluster.store(gone).compare_descriptor(merged)
+    await cluster.eventually(lambda: cluster.store(gone).descriptor(RIGHT) is None)
+
+
+async def a_voter_without_the_freeze_says_so(cluster: Cluster) -> None:
+    attempt = await split(cluster)
+    holder = await cluster.wait_leaseholder(RIGHT)
+    cut = next(number for number in ALL if cluster.store(number) is not holder)
+    cluster.network.isolate(StoreId(cut), cluster.ids)
+    reply = await holder.serve(MergeStepRequest(RIGHT, MergeStep.FREEZE, attempt))
+    assert isinstance(reply, MergeStepReply)
+    with pytest.raises(KvError) as caught:
+        await cluster.store(cut).serve(ReadFrozenRequest(RIGHT, attempt, reply.index))
+    assert isinstance(caught.value.detail, Unavailable)
+
+
+Scenario = Callable[[Cluster], Awaitable[None]]
+SCENARIOS: tuple[Scenario, ...] = (
+    merged_range_has_all_rows,
+    writes_stay_above_reads_of_the_right_range,
+    commits_repeated_after_a_merge_are_applied_once,
+    an_attempt_that_was_given_up_never_merges,
+    a_merged_range_is_never_given_up,
+    a_store_that_was_away_gets_a_raft_snapshot_over_the_right_range,
+    a_merged_range_is_split_only_after_all_replicas_have_merged,
+    a_replica_beside_the_merged_range_is_removed,
+    a_voter_without_the_freeze_says_so,
+)
+PLANTED: dict[Scenario, Callable[[pytest.MonkeyPatch], None]] = {
+    writes_stay_above_reads_of_the_right_range: merge_mutants.merged_ranges_keep_their_low_water,
+    commits_repeated_after_a_merge_are_applied_once: merge_mutants.merges_lose_outcomes,
+    an_attempt_that_was_given_up_never_merges: merge_mutants.attempts_merge_after_they_were_given_up,
+}
+"""Faults that random runs of the simulator find late."""
+
+
+def run(scenario: Scenario) -> None:
+    simulate(3, scenario, config=StoreConfig(log_keep_entries=4))
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
+def test_merge(scenario: Scenario) -> None:
+    run(scenario)
+
+
+@pytest.mark.parametrize("scenario", PLANTED, ids=lambda scenario: scenario.__name__)
+def test_planted_fault_is_found(scenario: Scenario, monkeypatch: pytest.MonkeyPatch) -> None:
+    PLANTED[scenario](monkeypatch)
+    with pytest.raises(BaseExceptionGroup) as caught:
+        run(scenario)
+    assert caught.group_contains((AssertionError, pytest.fail.Exception))

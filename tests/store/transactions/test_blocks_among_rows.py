@@ -1,0 +1,97 @@
+"""Block intents among other rows (rule 48), at moments that whole transactions hardly hit."""
+
+from collections.abc import Awaitable, Sequence
+from functools import partial
+from typing import Any
+
+import pytest
+import trio
+
+from dsdb.kv.errors import Conflict, KvError, Unavailable
+from dsdb.kv.intent_requests import LayBlockRequest, LayChangesRequest, TxnMeta
+from dsdb.kv.lock_requests import LockedReadRequest, LockMode
+from dsdb.kv.requests import CommitRequest, ReadRequest, Write
+from dsdb.storage.columnar.blocks.provisional import RowAction
+from dsdb.storage.errors import WriteStallError
+from dsdb.storage.keys import Span
+from dsdb.storage.timestamp import Timestamp
+from dsdb.store.requests import request_server
+from dsdb.store.transactions import conflicts
+from tests.sim.change_faults import PausingTrio
+from tests.store.transactions.test_block_intents import BELOW, FIRST, KEYS, LAST, block_of, engine_of, laid, value
+from tests.store.transactions.test_flushes import begin, commit, lay, own, resolve
+from tests.store.txn_desk import LEFT, TxnDesk, on_two_ranges
+
+MIDDLE = KEYS[1]
+
+
+def changes(meta: TxnMeta, ts: Timestamp, keys: Sequence[bytes], sequence: int = 1) -> LayChangesRequest:
+    """Return a request that puts rows, unless they have changed since `ts`."""
+    block = LayBlockRequest(LEFT, meta, ts, sequence, keys[0], keys[-1], *block_of(keys))
+    return LayChangesRequest(LEFT, block, bytes([RowAction.PUT]) * len(keys), 0, is_checked=True)
+
+
+async def committed(desk: TxnDesk, keys: Sequence[bytes]) -> tuple[TxnMeta, Timestamp]:
+    """Commit a block intent, and leave it unresolved."""
+    meta = desk.meta()
+    await begin(desk, meta)
+    await (await desk.store()).serve(changes(meta, desk.now(), keys))
+    await commit(desk, meta, ts := desk.now())
+    return meta, ts
+
+
+async def refused(request: Awaitable[Any], reason: type) -> None:
+    with pytest.raises(KvError) as raised:
+        await request
+    assert type(raised.value.detail) is reason
+
+
+@pytest.mark.parametrize("what", ["a block", "a refresh"])
+def test_a_block_intent_that_is_resolved_during_a_lookup_is_not_missed(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (conflicts, request_server):
+        monkeypatch.setattr(module, "trio", PausingTrio(partial(trio.sleep, 0.5)))
+    monkeypatch.setattr(request_server, "READS_AT_ONCE", 1)
+
+    async def body(desk: TxnDesk) -> None:
+        store, late, read_ts = await desk.store(), desk.meta(), desk.now()
+        meta, ts = await committed(desk, (FIRST, MIDDLE))
+        reads = (Span(BELOW, BELOW + b"z"), Span(MIDDLE, LAST))
+        small = CommitRequest(LEFT, late.attempt, late.first_ts, desk.now(), (Write(LAST, b"v"),), read_ts=read_ts, reads=reads)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(refused, store.serve(changes(late, read_ts, (MIDDLE, LAST)) if what == "a block" else small), Conflict)
+            await trio.sleep(0.1)
+            await resolve(desk, meta, ts)
+
+    on_two_ranges(body)
+
+
+def test_its_rows_are_not_read_while_the_engine_refuses_to_move_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(desk: TxnDesk) -> None:
+        store, engine = await desk.store(), engine_of(desk)
+        meta, ts = await laid(desk)
+        replica, write = store._replicas[LEFT], engine.write
+
+        def write_only_the_log(batch: Any) -> None:
+            if not replica.is_written:
+                raise WriteStallError("busy")
+            write(batch)
+
+        monkeypatch.setattr(engine, "write", write_only_the_log)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(lay, desk, meta, ts, {FIRST: b"v"}, 2)
+            await trio.sleep(0.1)
+            await refused(store.serve(ReadRequest(LEFT, (LAST,), ts, meta.attempt)), Unavailable)
+            monkeypatch.undo()
+        assert [await own(desk, meta, key, ts) for key in KEYS] == [b"v", value(1), value(2)]
+
+    on_two_ranges(body)
+
+
+def test_a_key_share_lock_finds_a_row_that_a_committed_block_has_put_where_none_was() -> None:
+    async def body(desk: TxnDesk) -> None:
+        await committed(desk, KEYS)
+        reader, ts = desk.meta(), desk.now()
+        reply = await (await desk.store()).serve(LockedReadRequest(LEFT, (MIDDLE,), ts, reader.attempt, ts, mode=LockMode.KEY_SHARE))
+        assert reply.values == (value(1),)
+
+    on_two_ranges(body)
