@@ -98,7 +98,7 @@ class OperatorSession:
         return found
 
     def wait(self, description: str, look: Callable[[], int], *, unit: str, why: Callable[[], str]) -> None:
-        """Show how much is left until nothing is, and what delays it (`wait_for_cluster`).
+        """Show how much is left until nothing is, and what delays it (`wait`).
 
         Some looks in a row may fail, as nodes may restart during a long wait.  Their error is the reason meanwhile.
         """

@@ -43,8 +43,11 @@ WHOLE_PAGES = (
     *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md"),
 )
 """Pages whose examples build on each other."""
-RUN_ELSEWHERE = ("operations/deployment.md", "operations/cores.md", "operations/services.md", "operations/proxies.md", "guides/pytest.md")
-"""Pages whose examples `tests/deployment`, `tests/cluster` and `tests/testing` run."""
+RUN_ELSEWHERE = (
+    *("operations/deployment.md", "operations/cores.md", "operations/services.md", "operations/proxies.md"),
+    *("guides/pytest.md", "internals/optimiser.md"),
+)
+"""Pages whose examples `tests/deployment`, `tests/cluster`, `tests/testing` and `tests/sql/plan` run."""
 PROGRAMS = ("python", "psql", "pg_dump", "pg_dumpall", "pg_restore")
 """Commands that a shell runs."""
 STARTS_PROCESSES = re.compile("create_function|--processes")

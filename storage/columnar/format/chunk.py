@@ -180,7 +180,7 @@ def _encode_text(array: pa.Array, validity: bytes) -> Plain:
     if found is not None:
         dictionary, places, width = found.dictionary, found.indices.to_numpy(), 1 if len(found.dictionary) <= 256 else 2
         if len(dictionary) <= VALUES_MAX:
-            # Sort the dictionary, so that blocks with the same texts have the same one (`repeated_texts`).
+            # Sort the dictionary, so that blocks with the same texts have the same one (`expand_texts`).
             order = pc.array_sort_indices(dictionary)
             dictionary, places = dictionary.take(order), np.argsort(order.to_numpy())[places]
         narrow = None if len(dictionary) <= 1 else places.astype(UNSIGNED[width])

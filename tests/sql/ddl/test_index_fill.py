@@ -10,7 +10,7 @@ from dsdb.driver.connection import Connection
 from dsdb.errors import IntegrityError
 
 ROWS = 5_000
-"""Enough for a load (`index_fill.LOADED_ROWS_MIN`)."""
+"""Enough for a load (`LOADED_ROWS_MIN`)."""
 
 
 def change_rows(connection: Connection, seed: int, stop: threading.Event, failures: list[Exception]) -> None:
