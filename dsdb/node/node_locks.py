@@ -26,7 +26,7 @@ LOCKS_GRANTED: Method[Sequence[Target], None] = Method(70, "locks granted", Meth
 SESSION_LOCKS: Method[Sequence[int] | None, Sequence[SessionLock]] = Method(
     71, "session locks", MethodKind.CALL, tuple[int, ...] | None, tuple[SessionLock, ...]
 )
-"""Asks a node for `writers.session_locks`."""
+"""Asks a node for `lock_holders.session_locks`."""
 ANSWER_S = 2.0
 """Time limit for its answer."""
 

@@ -2,7 +2,7 @@
 
     to_char(-1234.5, 'FM9,999.00')  ─▶  sign "-", digits "1234.50" ─▶ -1,234.50
 
-Like PostgreSQL, `_Writer` goes through the patterns of a format and counts the places of digits.  The sign appears before the first digit.
+Like PostgreSQL, `_written` goes through the patterns of a format and counts the places of digits.  The sign appears before the first digit.
 The locale is C: D is a point, G a comma, and L a blank.
 """
 

@@ -2,7 +2,7 @@
 
 Those in capitals give the fields or rows of a function that the binder writes with them (`bind.scalars.described_objects`).
 
-Not here: how a call reaches its session (`catalog_functions`), and the results (`postgres.object_functions`).
+Not here: how a call reaches its session (`catalog_functions`), and the results (`pg_catalog.postgres`).
 """
 
 from dsdb.sql.functions.registry import define

@@ -41,7 +41,7 @@ STATEMENTS_KEPT_MAX = 32
 
 
 class TransactionJob(Protocol):
-    """A job whose work is one statement in a transaction of its own (implemented by `online.whole_change`)."""
+    """A job whose work is one statement in a transaction of its own (implemented by `online.statement_job`)."""
 
     def begin(self, editor: CatalogEditor, names: Names) -> None:
         """Edit the catalogue before an attempt at the statement.  Raises SqlErrors if it must not run."""
