@@ -128,7 +128,7 @@ KNOWN = (
     Known("snapshot", "[ \t\n\r]", "dsdb", "PostgreSQL takes blanks before some of its numbers"),
     Known("to_tsquery", "[\u200b\ufeff]", "", "characters without a width belong to their word, as in PostgreSQL 18"),
     Known("tid", "", "dsdb", "PostgreSQL ignores what stands outside of the parentheses"),
-    Known("interval", "[ \t\n\r]P|S[ \t\n\r]", "PostgreSQL", "it takes no blank around the form of ISO 8601"),
+    Known("interval", '[ \t\n\r]"?P|S"?[ \t\n\r]', "PostgreSQL", "it takes no blank around the form of ISO 8601"),
     Known("int2vector", "[\t\n\r]", "PostgreSQL", "after a number, it takes no other blank than the space"),
     Known("to_number", "[^\0-\x7f]", "", "PostgreSQL spends a digit of the format on each byte of another character"),
 )
