@@ -109,7 +109,12 @@ def test_the_way_back_starts_again_after_a_change_that_it_cannot_take(move: Move
         assert "--restart-way-back" in move.migrate("--check", code=1)
     run(move.target, "UPDATE notes SET body = '5 EUR' WHERE id = 2")
     on_both(move, "CREATE TABLE seeded (n int PRIMARY KEY); INSERT INTO seeded VALUES (1)", dsdb_first=False)
-    move.migrate("--restart-way-back")
+    # An old row that violates a check would stop the copy, after the table was emptied.
+    on_both(move, "ALTER TABLE notes ADD CONSTRAINT later CHECK (body <> 'first') NOT VALID")
+    said = move.migrate("--restart-way-back", code=1)
+    assert run(move.source, "SELECT body FROM notes") == [("first",)]
+    on_both(move, re.search(r"run (ALTER .*?)\. ", said)[1])
+    move.migrate("--copy-again", "notes")
     assert run(move.source, "SELECT body FROM notes ORDER BY id") == [("first",), ("5 EUR",)]
     move.migrate("--finish")
 

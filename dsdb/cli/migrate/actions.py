@@ -1,6 +1,7 @@
 """What each form of `dsdb migrate` does, as a sequence of the other modules' steps.  Each may be run again after any interruption."""
 
 import contextlib
+import shlex
 import time
 from collections.abc import Sequence
 
@@ -13,13 +14,14 @@ from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.loading import load
 from dsdb.cli.migrate.migration import COMPARISON_SETTING, Migration
 from dsdb.cli.migrate.progress import progress
-from dsdb.cli.migrate.relations import Relation
+from dsdb.cli.migrate.relations import Relation, relations_of
 from dsdb.cli.migrate.roles import Roles, RolesRefusedError
 from dsdb.cli.migrate.schema import dump_schema
 from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
 from dsdb.cli.migrate.stream import Stream, StreamError, stream_of
 from dsdb.cli.migrate.switch import LAG_TRIES, Switch, carry_roles, fence_of, settle
 from dsdb.cli.migrate.uncarried import advance_sequences_past_rows
+from dsdb.cli.migrate.values import Violation, find_violations
 from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, LAG_MAX_S, RUN_AGAIN, Answer, Topic, Verdict
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.text.plurals import counted
@@ -131,7 +133,10 @@ def _copy(migration: Migration, inquiry: Inquiry, copied_again: Sequence[str]) -
     stream, tables, fence = inquiry.stream, inquiry.tables(), Fence(migration.follower)
     if fence.is_closed():
         fence.add_triggers()
-    if again := {name for text in copied_again for name in _tables_named(migration.leader, tables, text)}:
+    wanted = {name for text in copied_again for name in _tables_named(migration.leader, tables, text)}
+    groups = {name: stream.publication.copied_with(name) for name in wanted}
+    violations = _violations(migration, set[str]().union(*groups.values()))
+    if again := {name for name, group in groups.items() if not any(one.table in group for one in violations)}:
         migration.store(COMPARISON_SETTING, None)
         kept = set(stream.filled(stream.unfollowed(tables))) - again
         stream.empty([table for table in tables if table.name not in kept], again)
@@ -144,6 +149,21 @@ def _copy(migration: Migration, inquiry: Inquiry, copied_again: Sequence[str]) -
         with progress("Catching up") as report:
             stream.catch_up(report)
         click.echo(f"{migration.follower.name} has copied {counted(len(tables), 'table')}.")
+    if violations:
+        first = violations[0]
+        raise MigrationError(
+            f"{first.table} was not copied again, because PostgreSQL's check {first.constraint} would refuse rows: "
+            f"{first.error or first.query}",
+            hint=f"Correct those rows in dsdb. Or, on both servers, run ALTER {first.owner} DROP CONSTRAINT IF EXISTS {first.constraint}. "
+            f"Then run dsdb migrate --copy-again {shlex.quote(first.table)}, and add the check again as NOT VALID.",
+        )
+
+
+def _violations(migration: Migration, names: set[str]) -> list[Violation]:
+    """Return the checks that would stop a copy to PostgreSQL, and leave its table empty.  dsdb shows such an error by itself."""
+    if not names or not migration.state.dsdb_leads:
+        return []
+    return list(find_violations(migration.source, [one for one in relations_of(migration.source) if one.name in names], migration.target))
 
 
 def _tables_named(leader: Server, tables: Sequence[Relation], text: str) -> list[str]:

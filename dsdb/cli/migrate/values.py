@@ -31,7 +31,8 @@ _DOUBTFUL_CHECKS = """
     WITH RECURSIVE typed AS (
         SELECT attrelid, attname, atttypid AS type FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE typtype = 'd'
         UNION ALL SELECT attrelid, attname, typbasetype FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
-    SELECT coalesce(attrelid, conrelid), attname, quote_ident(conname), convalidated, condition
+    SELECT coalesce(attrelid, conrelid), attname, quote_ident(conname), convalidated, condition,
+        CASE contypid WHEN 0 THEN 'TABLE ' || conrelid::regclass ELSE 'DOMAIN ' || contypid::regtype END
     FROM pg_constraint c LEFT JOIN typed ON type = contypid, pg_get_expr(conbin, conrelid) condition
     WHERE contype = 'c' AND (NOT convalidated OR condition ~* 'now\\(|current_|localtime|_timestamp\\(|\\mage\\('
         OR EXISTS (SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND refclassid = 'pg_proc'::regclass))
@@ -56,23 +57,25 @@ class Extremes(msgspec.Struct, frozen=True):
 
 
 class Violation(msgspec.Struct, frozen=True):
-    """A CHECK that stored rows do not pass.  query: finds them; error: set if the condition fails for one."""
+    """A CHECK that stored rows do not pass.  owner: its TABLE or DOMAIN; query: finds them; error: the condition fails for one."""
 
     table: str
+    owner: str
     constraint: str
     is_validated: bool
     query: str
     error: str = ""
 
 
-def find_violations(source: Server, tables: Sequence[Relation]) -> Iterator[Violation]:
-    """Scan the tables for rows that could not be stored again."""
+def find_violations(postgres: Server, tables: Sequence[Relation], rows_from: Server | None = None) -> Iterator[Violation]:
+    """Scan tables of PostgreSQL for rows that it could not store again.  rows_from: scan the same tables of this server instead."""
+    source = rows_from or postgres
     names = {table.oid: table.name for table in tables}
-    for oid, column, constraint, is_validated, condition in source.rows(_DOUBTFUL_CHECKS):
+    for oid, column, constraint, is_validated, condition, owner in postgres.rows(_DOUBTFUL_CHECKS):
         if oid not in names:
             continue
         rows = f"ONLY {names[oid]}" if column is None else f"(SELECT {quoted_name(column)} AS value FROM ONLY {names[oid]}) AS rows"
-        found = Violation(names[oid], constraint, is_validated, f"SELECT * FROM {rows} WHERE NOT ({condition})")
+        found = Violation(names[oid], owner, constraint, is_validated, f"SELECT * FROM {rows} WHERE NOT ({condition})")
         try:
             with source.transaction(is_trial=True):
                 source.rows("SET TRANSACTION READ ONLY; SET LOCAL search_path TO DEFAULT")

@@ -30,7 +30,7 @@ SESSION = """SELECT set_config(name, '0', false) FROM pg_settings WHERE name ~ '
     SET default_transaction_isolation = 'read committed'"""
 """Undoes the odd settings of a database."""
 _NEXT_STEP = re.compile(r"^(?:PROBLEM: .*\n| +Also: .*\n| +Next:|HINT:) +(.*)", re.MULTILINE)
-_STATEMENT = re.compile(r"\b[Rr]un (ALTER (?:TABLE|FUNCTION) .*?)\.(?: |$)")
+_STATEMENT = re.compile(r"\b[Rr]un (ALTER (?:TABLE|FUNCTION|DOMAIN) .*?)\.(?: |$)")
 
 
 class FaultError(Exception):
@@ -129,7 +129,9 @@ class Life:
         elif found := re.search(r"--skip ('.*?')", step):
             self._options += ["--skip", *shlex.split(found[1])]
         elif tables := re.findall(r"--copy-again (?!TABLE)('.*?'|[\w.]*\w)", step):
-            self.migrate(*[word for table in tables for word in ("--copy-again", *shlex.split(table))])
+            said = self.migrate(*[word for table in tables for word in ("--copy-again", *shlex.split(table))])[1]
+            if found := _STATEMENT.search(said.partition("\nHINT:")[2]):
+                self.deploy(found[1], role="NONE")
         elif "same DDL" in step and self.owed:
             self.pay()
         elif "client programs" in step:
