@@ -134,7 +134,7 @@ def _copy(migration: Migration, inquiry: Inquiry, copied_again: Sequence[str]) -
     if fence.is_closed():
         fence.add_triggers()
     wanted = {name for text in copied_again for name in _tables_named(migration.leader, tables, text)}
-    groups = {name: stream.publication.copied_with(name) for name in wanted}
+    groups = {name: stream.publication.copied_with(name) for name in sorted(wanted)}
     violations = _violations(migration, set[str]().union(*groups.values()))
     if again := {name for name, group in groups.items() if not any(one.table in group for one in violations)}:
         migration.store(COMPARISON_SETTING, None)

@@ -18,7 +18,7 @@ _FORMS = (
 )
 """The spellings that PostgreSQL reads, with a group for each byte."""
 _LONG_FORM = re.compile(
-    r"(?ai)\s*([0-9a-f]{2}(?:[:.-]?[0-9a-f]{2}){5}(?:(?:[:.-]?[0-9a-f]{2}){2})?[:.-]?+)(?:\s*|[^0-9a-f\x80-\U0010ffff])"
+    r"(?i)\s*([0-9a-f]{2}(?:[:.-]?[0-9a-f]{2}){5}(?:(?:[:.-]?[0-9a-f]{2}){2})?[:.-]?+)(?:\s*|[^0-9a-f\x80-\U0010ffff])", re.ASCII
 )
 """PostgreSQL reads pairs of bytes, and so ignores one last byte.  dsdb refuses only a last digit, which shows that the address is cut."""
 _FILLER = b"\xff\xfe"
