@@ -14,7 +14,7 @@ from dsdb.files.locations import Location
 from dsdb.files.writing import Sink
 from dsdb.protocol.messages import Column
 from dsdb.protocol.postgres.copy_rows import PART_BYTES, RowReader, RowWriter
-from dsdb.sql.parse.transfer.copy_command import CopyFormat
+from dsdb.sql.parse.transfer.copy_format import CopyFormat
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.types.sql_type import UNKNOWN

@@ -120,7 +120,7 @@ class Watch:
         hooks.wrap(Issuer, "_raise_mark", self._raise_mark)
         hooks.wrap(Latches, "acquire", self._acquire)
         hooks.wrap(RaftLoop, "_apply_config", self._apply_config)
-        hooks.wrap(MembershipChanges, "_carry_out", self._carry_out)
+        hooks.wrap(MembershipChanges, "_run_change", self._run_change)
         hooks.wrap(ReplicaRepair, "quarantine", self._quarantine)
         hooks.wrap(receiver, "put_staged", self._put_staged)
 
@@ -208,7 +208,7 @@ class Watch:
 
         return wrapped
 
-    def _carry_out(self, original: Any) -> Any:
+    def _run_change(self, original: Any) -> Any:
         async def wrapped(changes: Any, replica: Any, request: Any, waiter: Any) -> None:
             before = len(voting(replica.descriptor))
             self._voters_least[id(replica)] = min(before, before + len(request.add) - len(request.remove))

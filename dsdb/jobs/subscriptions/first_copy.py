@@ -19,7 +19,7 @@ from dsdb.postgres_client.publishers import PostgresPublisher
 from dsdb.protocol.postgres.copy_rows import RowReader
 from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable
 from dsdb.sql.errors import ObjectNotInStateError, SqlError
-from dsdb.sql.parse.transfer.copy_command import CopyFormat
+from dsdb.sql.parse.transfer.copy_format import CopyFormat
 from dsdb.sql.ports.publishers import PublishedTable
 from dsdb.sql.replication.apply import sent_positions
 from dsdb.sql.resources.worker_thread import run_in_thread

@@ -25,8 +25,7 @@ from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.values import encoder
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
-from dsdb.sql.parse.transfer.copy_command import ALL_COLUMNS, CopyFormat
-from dsdb.sql.parse.transfer.copy_format import DEFAULT_MARK
+from dsdb.sql.parse.transfer.copy_format import ALL_COLUMNS, DEFAULT_MARK, CopyFormat
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.array_format import repeated
 from dsdb.sql.types.bulk_printing import print_in_bulk

@@ -21,7 +21,8 @@ from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.errors import FeatureNotSupportedError, QueryCanceledError, SqlSyntaxError
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.transfer.copy_command import CopyCommand, CopyFormat
+from dsdb.sql.parse.transfer.copy_command import CopyCommand
+from dsdb.sql.parse.transfer.copy_format import CopyFormat
 from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.client_tables import Columns

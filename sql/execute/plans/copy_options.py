@@ -24,8 +24,7 @@ from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.errors import InvalidTextError, SqlError
 from dsdb.sql.execute.plans.loads import Load, Loading
 from dsdb.sql.execute.writes.column_casts import BatchConverter
-from dsdb.sql.parse.transfer.copy_format import DEFAULT_MARK
-from dsdb.sql.parse.transfer.loads import ValueOptions
+from dsdb.sql.parse.transfer.copy_format import DEFAULT_MARK, ValueOptions
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.execution import Execution

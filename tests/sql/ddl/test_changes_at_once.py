@@ -10,7 +10,7 @@ from dsdb.node.cluster.joining import CATALOG_RENEW
 from dsdb.rpc.peer import Peers
 from dsdb.sql.catalog import leases, node_lease
 from dsdb.sql.catalog.node_lease import NodeLease
-from dsdb.sql.ddl.graph import ObjectGraph
+from dsdb.sql.ddl import graph
 from dsdb.sql.ddl.tables import table_change
 from dsdb.storage.keys import META_PREFIX
 from dsdb.store.replica.replica import Replica
@@ -334,7 +334,7 @@ def test_a_drop_looks_only_at_the_tables_that_it_reaches(monkeypatch: pytest.Mon
             "; ".join(["BEGIN", *[f"CREATE TABLE t{number} (id SERIAL PRIMARY KEY)" for number in range(20)], "COMMIT; DROP TABLE t0"])
         )
         seen = set[str]()
-        count_calls(monkeypatch, ObjectGraph, "_with_parts", lambda _, held: seen.add(held.name))
+        count_calls(monkeypatch, graph, "with_parts", lambda _, desc: seen.add(desc.name))
         await session.run("DROP TABLE t1")
         assert seen == {"t1", "t1_id_seq"}
 
