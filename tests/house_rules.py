@@ -14,8 +14,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from sqlglot import exp
-
 from tests.module_names import ModuleNames
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -83,6 +81,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.plan.assumptions",), "what a plan has concluded from the values of parameters"),
     (("dsdb.sql.duckdb",), "prints and runs DuckDB's SQL"),
     (("dsdb.sql.bind",), "resolves names, types and functions"),
+    (("dsdb.sql.ir",), "the immutable nodes of bound queries and scalars"),
     (("dsdb.sql.parse", "dsdb.sql.functions", "dsdb.sql.rows", "dsdb.sql.statistics"), "the binder's sources, each without the others"),
     (("dsdb.sql.table",), "how rows of tables and entries of indexes are stored and written"),
     (("dsdb.sql.catalog",), "descriptors as they are stored, leased and changed"),
@@ -121,7 +120,7 @@ OVERSIZED: dict[str, int] = {}
 VAGUE_NAMES = {"util", "utils", "common", "helper", "helpers", "manager", "misc"}
 
 PURE = (
-    *("dsdb.raft", "dsdb.protocol", "dsdb.kv", "dsdb.sql.bind", "dsdb.sql.plan"),
+    *("dsdb.raft", "dsdb.protocol", "dsdb.kv", "dsdb.sql.ir", "dsdb.sql.bind", "dsdb.sql.plan"),
     *(
         "dsdb.coordinator.plan",
         "dsdb.coordinator.view",
@@ -144,22 +143,16 @@ PURE = (
 """Cores without I/O.  They get time and randomness as arguments."""
 IMPURE_MODULES = {"asyncio", "logging", "secrets", "socket", "threading", "time", "trio"}
 
-SCALAR_COMPILER = "dsdb.sql.execute.operators.expressions"
-"""The only module of execution that knows the classes of bound scalars."""
-WITHOUT_SQLGLOT = (
-    "dsdb.sql.execute.",
-    "dsdb.sql.cursors.",
-    "dsdb.sql.replication.",
-    "dsdb.sql.functions.",
-    "dsdb.sql.catalog.",
-    "dsdb.sql.table.",
-    "dsdb.sql.types.",
+WITH_SQLGLOT = ("sql/parse/", "sql/bind/", "dsdb/sqlglot_sources.py")
+WITHOUT_PARSE_TREES = ("sql/ir/", "sql/plan/", "sql/duckdb/", "sql/functions/", "sql/catalog/", "sql/table/", "sql/types/")
+CARRIERS_OF_PARSE_TREES = (
+    *("sql/execute/", "sql/ddl/", "sql/routines/", "sql/statements/", "sql/session/", "sql/pg_catalog/", "sql/admin/"),
+    *("sql/cursors/", "sql/replication/"),
 )
+"""Folders that may hand parse trees on, unread."""
 FACT_KEEPER = "dsdb.sql.parse.trees"
 TREE_ATTRIBUTES = {"args", "bfs", "dfs", "find_all", "find_ancestor", "meta", "named_selects", "this", "unalias", "unnest", "walk"}
 """The ways into a tree."""
-TEXT_PARSERS = {"parse_statements", "parse_type"}
-"""Functions of the parser that execution may call: to run the stored statement of a job, and to check the syntax of a type's name."""
 
 TYPE_TESTERS_MAX = 70
 """Modules outside `sql/types` that name a member of TypeName.  The number may only shrink."""
@@ -172,8 +165,6 @@ READERS = (
 UNICODE_READERS = ("sql/functions/texts/patterns/", "sql/types/search/trigrams.py")
 """Those among them whose classes of characters are Unicode's."""
 
-PARSER_OF_BODIES = "dsdb.sql.parse.plpgsql"
-"""Execution compiles its typed structs.  They have their SQL as text, and no tree."""
 
 BLOCKING_ROOMS = ("dsdb.testing", "dsdb.cli", "dsdb.driver", "dsdb.env.thread_pauses")
 """Rooms without an event loop, where waiting may block the thread."""
@@ -183,7 +174,7 @@ ROOT_COMMENT = re.compile(r"\broots?\b|raises bare Exception")
 
 IMPORT_PROGRAM = "import sys; import dsdb, dsdb.driver; print('\\n'.join(sys.modules))"
 SERVER_MODULES = re.compile(
-    r"dsdb\.(cli|node|session|flow|coordinator|jobs|txn|oracle|ranges|store|rpc|kv|raft|env|sql\.(bind|plan|execute|parse)|storage\.(engine|mvcc))\b"
+    r"dsdb\.(cli|node|session|flow|coordinator|jobs|txn|oracle|ranges|store|rpc|kv|raft|env|sql\.(ir|bind|plan|execute|parse)|storage\.(engine|mvcc))\b"
     r"|(trio|pyarrow|duckdb|rocksdict|sqlglot|numpy|pandas|polars|click|rich)$"
 )
 """Modules that importing the driver must not load."""
@@ -380,27 +371,21 @@ def libraries_are_declared(tree: Tree) -> Iterator[Fault]:
             yield source.fault(node, f"import of {name}, which pyproject.toml does not declare for this", do)
 
 
-def execution_reads_no_parse_tree(tree: Tree) -> Iterator[Fault]:
-    """`sql/execute` takes bound statements.  It hands trees on unread, and reads bound scalars through accessors."""
+def only_the_binder_reads_parse_trees(tree: Tree) -> Iterator[Fault]:
+    """sqlglot's trees end at the binder.  Other code takes the nodes of `sql/ir`, or hands a parse tree on unread."""
     do = "read the tree in sql/bind, and pass a typed value"
     for source in tree.sources:
-        if not source.module.startswith(WITHOUT_SQLGLOT):
+        if not source.is_product or source.path.startswith(WITH_SQLGLOT):
             continue
-        compiles = source.module == SCALAR_COMPILER
         for node, module, _ in source.imports:
-            if module.split(".")[0] == "sqlglot" and not (compiles and ast.unparse(node) == "from sqlglot import exp"):
+            names = [alias.name for alias in node.names] if isinstance(node, ast.ImportFrom) else []
+            is_of_trees = FACT_KEEPER in (module, *[f"{module}.{name}" for name in names])
+            if module.split(".")[0] == "sqlglot" or (is_of_trees and source.path.startswith(WITHOUT_PARSE_TREES)):
                 yield source.fault(node, f"import of {module}", do)
-            elif module.startswith("dsdb.sql.parse") and not module.startswith(PARSER_OF_BODIES):
-                names = [alias.name for alias in node.names] if isinstance(node, ast.ImportFrom) else [module]
-                if module.startswith("dsdb.sql.parse.writes") or any(name[0].islower() and name not in TEXT_PARSERS for name in names):
-                    yield source.fault(node, f"import of more than types from {module}", do)
-        for use in source.nodes:
-            if not isinstance(use, ast.Attribute):
-                continue
-            if isinstance(use.value, ast.Name) and use.value.id == "exp":
-                if use.attr != "Expr" and not (compiles and issubclass(getattr(exp, use.attr), exp.Condition)):
-                    yield source.fault(use, f"exp.{use.attr}", do)
-            elif use.attr in TREE_ATTRIBUTES and source.module.startswith("dsdb.sql.execute."):
+            elif is_of_trees and names != ["ParseTree"]:
+                yield source.fault(node, f"import of more than ParseTree from {FACT_KEEPER}", do)
+        for use in source.nodes if source.path.startswith(CARRIERS_OF_PARSE_TREES) else ():
+            if isinstance(use, ast.Attribute) and use.attr in TREE_ATTRIBUTES:
                 yield source.fault(use, f"{spelled(use)} looks into a tree", do)
 
 
@@ -750,7 +735,7 @@ RULES: tuple[Rule, ...] = (
     sibling_folders_have_no_circle,
     imports_are_spelled_in_full,
     libraries_are_declared,
-    execution_reads_no_parse_tree,
+    only_the_binder_reads_parse_trees,
     facts_are_declared,
     types_are_asked_not_named,
     cores_have_no_clock,

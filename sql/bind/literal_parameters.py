@@ -22,9 +22,8 @@ from typing import Any, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, datum_type, decimal_type, has_value, is_literal, parameter
-from dsdb.sql.bind.facts import LITERAL, PARAMETER
 from dsdb.sql.errors import SqlError
+from dsdb.sql.ir.scalars import Constant, Parameter, Scalar, constant, constant_of, datum_type, decimal_type, is_literal, split_type
 from dsdb.sql.parse.trees import END, START, Fact, find_all
 from dsdb.sql.text.fingerprint import offsets_of, scan, string_value
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
@@ -100,7 +99,7 @@ class LiteralParameters:
 
 
 class Slot:
-    """One literal during a pass.  Its bound nodes have it as `LITERAL`."""
+    """One literal during a pass.  Its bound nodes have it as their `literal`."""
 
     def __init__(self, literals: LiteralParameters, index: int, parts: Sequence["Slot"] = ()) -> None:
         """parts: the literals from which this value is computed."""
@@ -128,11 +127,11 @@ class Slot:
         for part in self._parts:
             part.pin()
 
-    def present_value(self, node: exp.Expr) -> Datum:
+    def present_value(self, node: Scalar) -> Datum:
         """Return the value of a node in this statement.  It may only suggest whether to `pin`."""
         return self._literals.values[self._place(node)]
 
-    def bind(self) -> exp.Expr:
+    def bind(self) -> Scalar:
         """Make the literal's node."""
         assert self.is_open, "a plan that binds while it runs must keep its literals (`shared_plans`)"
         value = self._literals.values[self._index]
@@ -140,12 +139,12 @@ class Slot:
         self._digit_uses += isinstance(value, Decimal)
         return self._node(self._index, datum_type(value))
 
-    def without_digits(self, node: exp.Expr) -> exp.Expr:
+    def without_digits(self, node: Scalar) -> Scalar:
         """Return the node of a DECIMAL literal as one without precision, for a caller that only assigns it to a column."""
         self._digit_uses -= 1
         return self._node(self._place(node), NUMERIC)
 
-    def converted(self, node: exp.Expr, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> exp.Expr:
+    def converted(self, node: Scalar, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> Scalar:
         """See `converted`.  Raises UnfitLiteralError."""
         literals, index = self._literals, self._place(node)
         if function is not None:
@@ -156,13 +155,13 @@ class Slot:
         self._digit_uses += not decided.is_integer
         return self._node(self._checked(index, type_), decided)
 
-    def computed(self, operands: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr:
+    def computed(self, operands: Sequence[Scalar], type_: SqlType, make: Callable[..., Datum]) -> Scalar:
         """See `of_literals`.  Raises UnfitLiteralError."""
-        sources = [(None, constant_of(each)) if has_value(each) else (self._place(each), None) for each in operands]
+        sources = [(None, constant_of(each)) if isinstance(each, Constant) else (self._place(each), None) for each in operands]
         index = self._step(None, lambda values: make(*[value if place is None else values[place] for place, value in sources]))
-        return Slot(self._literals, index, [slot_of(each) for each in operands if not has_value(each)])._node(index, type_)
+        return Slot(self._literals, index, [slot_of(each) for each in operands if not isinstance(each, Constant)])._node(index, type_)
 
-    def items_of(self, array: exp.Expr, element: SqlType) -> list[exp.Expr]:
+    def items_of(self, array: Scalar, element: SqlType) -> list[Scalar]:
         """Make the nodes of the items of an array.  Raises UnfitLiteralError if one is NULL."""
         index = self._checked(self._place(array), lambda items: (len(items), None in items))
         items: Any = self._literals.values[index]
@@ -187,25 +186,27 @@ class Slot:
         literals.steps.append((index, function))
         return len(take_steps(literals.steps[-1:], literals.values)) - 1
 
-    def _place(self, node: exp.Expr) -> int:
-        return PARAMETER.of(node) - self._literals.count - 1
+    def _place(self, node: Scalar) -> int:
+        assert isinstance(node, Parameter), node
+        return node.number - self._literals.count - 1
 
-    def _node(self, index: int, type_: SqlType) -> exp.Expr:
-        return LITERAL.set(parameter(self._literals.count + index + 1, type_, nullable=False), self)
+    def _node(self, index: int, type_: SqlType) -> Scalar:
+        evaluated, declared = split_type(type_)
+        return Parameter(self._literals.count + index + 1, literal=self, type=evaluated, declared=declared, is_nullable=False)
 
 
 SLOT = Fact[Slot]("slot")
 """The slot of a parsed literal that may become a parameter."""
 
 
-def slot_of(node: exp.Expr) -> Slot:
+def slot_of(node: Scalar) -> Slot:
     """Return the slot of a bound literal."""
-    slot = LITERAL.of(node)
+    slot = node.literal if isinstance(node, Parameter) else None
     assert isinstance(slot, Slot), slot
     return slot
 
 
-def converted(node: exp.Expr, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> exp.Expr:
+def converted(node: Scalar, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> Scalar:
     """Convert a constant that is not NULL, or a node that `is_literal`.  type_: of the result, or a function of its value."""
     if is_literal(node):
         return slot_of(node).converted(node, function, type_)
@@ -213,10 +214,10 @@ def converted(node: exp.Expr, function: Callable[[Any], Datum] | None, type_: Sq
     return constant(value, type_ if isinstance(type_, SqlType) else type_(value))
 
 
-def of_literals(operands: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr | None:
+def of_literals(operands: Sequence[Scalar], type_: SqlType, make: Callable[..., Datum]) -> Scalar | None:
     """Compute a value from literals and constants, without pinning any.  Return None if there is no literal, or another operand."""
     literals = list(filter(is_literal, operands))
-    if not literals or len(literals) + sum(map(has_value, operands)) < len(operands):
+    if not literals or len(literals) + sum([isinstance(each, Constant) for each in operands]) < len(operands):
         return None
     return slot_of(literals[0]).computed(operands, type_, make)
 

@@ -2,7 +2,7 @@
 
 Invariants:
 - An integer result that does not fit its type is an error (22003).  Division truncates toward zero; the remainder has the dividend's sign.
-- A float result that overflows is an error, one that underflows is 0.  `bind.render` adds this check to the engine's SQL.
+- A float result that overflows is an error, one that underflows is 0.  `dsdb.sql.duckdb.printer` adds this check to the engine's SQL.
 
 Not here: comparisons, AND, OR and NOT (`dsdb.sql.bind.scalars.operators`).
 """

@@ -19,7 +19,7 @@ Not here: the overloads (the other modules of this folder), CASE, COALESCE, IN a
 import enum
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
 from typing import Any
 
 import msgspec
@@ -76,7 +76,7 @@ NOT_CONSTANT = object()
 """Placeholder for the value of an argument that is not a constant."""
 
 
-class Overload(msgspec.Struct, frozen=True, kw_only=True):
+class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """A function or operator for one list of argument types.
 
     engine: its SQL, as a template or a function that returns it, or None if queries cannot call it.  In a template {0}, {1}, … are the
@@ -123,7 +123,7 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     since: int = 1
     """The first version of the cluster (`formats.CLUSTER`) whose nodes can bind such a call.  `define` raises it to that of its types."""
 
-    @property
+    @cached_property
     def key(self) -> str:
         """Return the key that identifies the overload in bound trees, such as "strpos(text,text)"."""
         return f"{self.name}({','.join(self.arguments)}{'...' if self.variadic else ''})"

@@ -6,7 +6,7 @@
     UNPACK(text)                 the items of a JSON array of texts; UNPACK_ARRAYS: of arrays of texts
     ORDINALITY()                 1, 2, 3, … for as long as the functions beside it give values
 
-Each has `elements` for the row executor.  Its SQL for the engine is a list (`dsdb.sql.bind.query_sql`).
+Each has `elements` for the row executor.  Its SQL for the engine is a list (`dsdb.sql.duckdb.query_printer`).
 
 Invariants:
 - A NULL argument gives no values.

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from sqlglot.expressions import Expr
+from sqlglot.expressions import Expr, Query
 
 ParseTree: TypeAlias = Expr
 """A parsed expression or query, for modules that pass it on unread."""
@@ -135,6 +135,11 @@ def walk(tree: Expr, prune: Callable[[Expr], object] | None = None) -> Iterator[
                     nodes += [item for item in part if isinstance(item, Expr)]
                 elif isinstance(part, Enclosure):
                     nodes += part.trees()
+
+
+def outside_queries(tree: Expr) -> Iterator[Expr]:
+    """Yield the nodes of an expression, without those inside its sub-queries."""
+    return walk(tree, lambda node: isinstance(node, Query))
 
 
 def find_all(tree: Expr, *classes: type[Node]) -> Iterator[Node]:

@@ -14,14 +14,11 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias, TypeVar
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_of, has_value, parameter_of, routine_of
-from dsdb.sql.bind.facts import COMPUTE, OUTER_COLUMN
-from dsdb.sql.bind.relational import own_nodes
-from dsdb.sql.bind.rewriting import is_awaited
-from dsdb.sql.bind.scalars.evaluate import is_evaluable, is_fixed
 from dsdb.sql.errors import SqlError
+from dsdb.sql.ir.evaluate import is_evaluable, is_fixed
+from dsdb.sql.ir.properties import is_awaited
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.scalars import Call, Constant, Parameter, Scalar
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import ValueRangeError
 
@@ -45,20 +42,20 @@ class Assumptions:
         self.count = count
         self._observed: list[tuple[Measure[Any], Any, Callable[[Any, Any], bool]]] = []
 
-    def may_evaluate(self, node: exp.Expr) -> bool:
+    def may_evaluate(self, node: Scalar) -> bool:
         """Tell whether the planner may evaluate a scalar, if it has a row for the columns."""
         return self.values is not None and all(map(self._is_plain, own_nodes(node))) and is_evaluable(node)
 
-    def knows(self, node: exp.Expr) -> bool:
+    def knows(self, node: Scalar) -> bool:
         """Tell whether a scalar has one value in the whole run, which the planner may compute."""
-        return has_value(node) or (self.may_evaluate(node) and is_fixed(node))
+        return isinstance(node, Constant) or (self.may_evaluate(node) and is_fixed(node))
 
-    def _is_plain(self, node: exp.Expr) -> bool:
-        if type(node) is exp.Parameter:
-            return not OUTER_COLUMN.is_on(node) and (parameter_of(node) or 0) <= self.count
-        if call_of(node) is None:
+    def _is_plain(self, node: Scalar) -> bool:
+        if isinstance(node, Parameter):
+            return node.outer_column is None and node.number <= self.count
+        if not isinstance(node, Call):
             return True
-        return not (is_awaited(node) or routine_of(node) is not None or COMPUTE.is_on(node) or node.name in LENGTHENING)
+        return not (is_awaited(node) or node.routine is not None or node.compute is not None or node.name in LENGTHENING)
 
     def peek(self, measure: Measure[T]) -> T | None:
         """Return a measure of this run, on which no other run must agree.  Return None if it fails."""
@@ -94,6 +91,6 @@ def _taken(measure: Measure[T], parameters: Sequence[Datum]) -> T | None:
         return None
 
 
-def is_variable(node: exp.Expr) -> bool:
+def is_variable(node: Scalar) -> bool:
     """Tell whether a scalar has a parameter, so that its value may differ between runs."""
-    return exp.Parameter in map(type, own_nodes(node))
+    return Parameter in map(type, own_nodes(node))

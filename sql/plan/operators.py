@@ -6,8 +6,8 @@
               │                                   └─ Scan of customers, id = $1      runs for each order, with its customer as $1
               └─ EngineQuery                                                         runs instead, if the rows are too many
 
-A row is a tuple.  Scalars are bound trees (`dsdb.sql.bind.bound`) over the columns of an operator's source.  A column of an outer query
-is a parameter there (`Arguments`), and a sub-query is a node with a `Subplan`.
+A row is a tuple.  Scalars are bound trees (`dsdb.sql.ir.scalars`) over the columns of an operator's source.  A column of an outer query
+is a parameter there (`Arguments`), and a sub-query is a `PlannedQuery`.
 
 Invariants:
 - A tree holds no parameter's value, and no run changes it.  It serves only the runs for which its `Assumptions` hold.
@@ -18,15 +18,14 @@ Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.oper
 
 import enum
 from collections.abc import Callable, Iterator, Sequence
-from typing import ClassVar, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.parse.trees import Fact, find_all
+from dsdb.sql.ir.relational import SubQueryKind, own_nodes
+from dsdb.sql.ir.scalars import AggregateCall, Scalar, SortKey
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.access.inverted_paths import InvertedPath
 from dsdb.sql.plan.access.nearest_paths import NearestOrder
@@ -34,7 +33,7 @@ from dsdb.sql.plan.access.pruning import Pruning
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.access.virtual_keys import Lookup
 from dsdb.sql.plan.engine.select import SelectPlan
-from dsdb.sql.plan.estimates.estimate import StatisticsOf
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.partitions.levels import bound_of
@@ -99,7 +98,7 @@ class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     is_constant: bool
     has_effects: bool
     is_memoised: bool = False
-    comparison: exp.Expr | None = None
+    comparison: Scalar | None = None
 
 
 # ---- Sources ----
@@ -108,7 +107,7 @@ class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
 class Values(Operator, frozen=True, kw_only=True, eq=False):
     """Rows of expressions.  A SELECT without FROM has one empty row.  table: rows of values, in place of these."""
 
-    rows: tuple[tuple[exp.Expr, ...], ...]
+    rows: tuple[tuple[Scalar, ...], ...]
     table: list[tuple[Datum, ...]] | None = None
 
 
@@ -126,13 +125,13 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     input_name: str
     table: TableDescriptor
     access: KeyAccess
-    conditions: tuple[exp.Expr, ...]
+    conditions: tuple[Scalar, ...]
     wanted: frozenset[int]
     in_engine: EngineWork
     share: float = 1.0
     index: IndexPath | None = None
     is_covering: bool = False
-    entry_conditions: tuple[exp.Expr, ...] = ()
+    entry_conditions: tuple[Scalar, ...] = ()
     """Those of the conditions that are tested on the entries of the index, before their rows are fetched."""
     is_ordered: bool = False
     is_backwards: bool = False
@@ -166,7 +165,7 @@ class PartitionScan(Operator, frozen=True, kw_only=True, eq=False):
     plans: PartitionPlans
     sample: Operator
     count: float
-    order: tuple[exp.Expr, ...]
+    order: tuple[SortKey, ...]
     is_descending: bool | None
     is_correlated: bool
 
@@ -210,7 +209,7 @@ class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
 
     stages: plans them at the first call.  results: the types of its columns.  is_correlated: it may need arguments.
     by_rows: plans the same query for the row executor, which decides if the engine fails.
-    is_guarded: the engine may fail in a sub-query that no row needs (`bind.guards`).
+    is_guarded: the engine may fail in a sub-query that no row needs (`dsdb.sql.duckdb.guards`).
     """
 
     results: tuple[ResultColumn, ...]
@@ -256,13 +255,13 @@ class Unary(Operator, frozen=True, kw_only=True, eq=False):
 class Filter(Unary, frozen=True, kw_only=True, eq=False):
     """Keeps the rows that satisfy all conditions, which it tests in their order."""
 
-    conditions: tuple[exp.Expr, ...]
+    conditions: tuple[Scalar, ...]
 
 
 class Project(Unary, frozen=True, kw_only=True, eq=False):
     """Computes values for each row.  keeps_source: they follow the source's columns."""
 
-    values: tuple[exp.Expr, ...]
+    values: tuple[Scalar, ...]
     keeps_source: bool = False
 
 
@@ -272,14 +271,14 @@ class ProjectSet(Unary, frozen=True, kw_only=True, eq=False):
     Over one empty row it scans a function in FROM.  is_outer: a row without values stays, with NULLs.
     """
 
-    calls: tuple[exp.Expr, ...]
+    calls: tuple[Scalar, ...]
     is_outer: bool
 
 
 class NextValues(Unary, frozen=True, kw_only=True, eq=False):
     """Adds a column for each call of nextval(), and takes the values for many rows at once.  sequences: the arguments, without columns."""
 
-    sequences: tuple[exp.Expr, ...]
+    sequences: tuple[Scalar, ...]
 
 
 class Aggregate(Unary, frozen=True, kw_only=True, eq=False):
@@ -288,9 +287,9 @@ class Aggregate(Unary, frozen=True, kw_only=True, eq=False):
     sets: the columns of the keys of each grouping set.  The other keys are NULL in its rows.
     """
 
-    keys: tuple[exp.Expr, ...]
+    keys: tuple[Scalar, ...]
     sets: tuple[frozenset[str], ...]
-    aggregates: tuple[exp.Expr, ...]
+    aggregates: tuple[AggregateCall, ...]
     presorted: tuple[int, ...] = ()
     """The places of the keys by which the rows come sorted.  It gives the groups whenever these change."""
 
@@ -298,9 +297,9 @@ class Aggregate(Unary, frozen=True, kw_only=True, eq=False):
 class Window(Unary, frozen=True, kw_only=True, eq=False):
     """Adds a column for each of some calls with OVER, which have the same PARTITION BY and ORDER BY.  Both are elements of an order."""
 
-    partition: tuple[exp.Expr, ...]
-    order: tuple[exp.Expr, ...]
-    calls: tuple[exp.Expr, ...]
+    partition: tuple[SortKey, ...]
+    order: tuple[SortKey, ...]
+    calls: tuple[AggregateCall, ...]
     presorted: int = 0
     """By how many first keys of both the rows come sorted.  It gives rows whenever these change."""
 
@@ -315,21 +314,21 @@ class EngineStep(Unary, frozen=True, kw_only=True, eq=False):
 class Sort(Unary, frozen=True, kw_only=True, eq=False):
     """Sorts rows.  order: elements of ORDER BY.  presorted: by how many of them the rows come sorted, which makes it incremental."""
 
-    order: tuple[exp.Expr, ...]
+    order: tuple[SortKey, ...]
     presorted: int = 0
 
 
 class Distinct(Unary, frozen=True, kw_only=True, eq=False):
     """Keeps the first of the rows that have equal keys."""
 
-    keys: tuple[exp.Expr, ...]
+    keys: tuple[Scalar, ...]
 
 
 class Limit(Unary, frozen=True, kw_only=True, eq=False):
     """Skips some rows, and stops its source after some more."""
 
-    limit: exp.Expr | None
-    offset: exp.Expr | None = None
+    limit: Scalar | None
+    offset: Scalar | None = None
     gives_skipped: bool = False
     """Whether it gives the rows before the offset too, for a sort and another `Limit` above."""
 
@@ -382,11 +381,11 @@ class SkipLocked(Unary, frozen=True, kw_only=True, eq=False):
     """
 
     has_effects: bool
-    order: tuple[exp.Expr, ...]
+    order: tuple[SortKey, ...]
     candidates: Operator
     tables: tuple[LockedTable, ...]
-    limit: exp.Expr | None
-    offset: exp.Expr | None
+    limit: Scalar | None
+    offset: Scalar | None
     after: int
 
 
@@ -409,7 +408,7 @@ class Mutate(Unary, frozen=True, kw_only=True, eq=False):
 
     source_types: tuple[SqlType, ...]
     write: Write
-    scalars: tuple[exp.Expr, ...]
+    scalars: tuple[Scalar, ...]
     locking: Locking
     has_siblings: bool
     shares_table: bool
@@ -456,8 +455,8 @@ class HashJoin(Unary, frozen=True, kw_only=True, eq=False):
     """
 
     inner: Operator
-    keys: tuple[tuple[exp.Expr, exp.Expr], ...]
-    conditions: tuple[exp.Expr, ...]
+    keys: tuple[tuple[Scalar, Scalar], ...]
+    conditions: tuple[Scalar, ...]
     kind: JoinKind
 
 
@@ -475,7 +474,7 @@ class Append(Operator, frozen=True, kw_only=True, eq=False):
     """Gives the rows of one source after another.  order: all sources have it, and their rows are merged."""
 
     sources: tuple[Operator, ...]
-    order: tuple[exp.Expr, ...] = ()
+    order: tuple[SortKey, ...] = ()
 
 
 class SetOperation(Unary, frozen=True, kw_only=True, eq=False):
@@ -499,19 +498,26 @@ class RecursiveUnion(Unary, frozen=True, kw_only=True, eq=False):
     is_distinct: bool
 
 
-class PlannedQuery(exp.Expression):
-    """A sub-query in a planned scalar, with its `SUBPLAN`.  Its argument, if any, is the value that ANY or ALL compares."""
+class PlannedQuery(Scalar, frozen=True, eq=False):
+    """A sub-query in a planned scalar.  Its operand, if any, is the value that ANY or ALL compares."""
 
-    arg_types: ClassVar = {"expressions": False}
+    subplan: Subplan
+    origin: object | None = None
+    """A value that the copies of a volatile sub-query share (`origin_of`)."""
+
+    def signature(self) -> object:
+        """Return its plan, which equals only itself."""
+        return self.subplan
 
 
-SUBPLAN = Fact[Subplan]("subplan")
-subplan_of = SUBPLAN.get
+def subplan_of(node: Scalar) -> Subplan | None:
+    """Return the plan of a sub-query; None for other nodes."""
+    return node.subplan if isinstance(node, PlannedQuery) else None
 
 
-def subplans_in(node: exp.Expr) -> list[Subplan]:
+def subplans_in(node: Scalar) -> list[Subplan]:
     """Return the plans of the sub-queries in a scalar."""
-    return list(map(SUBPLAN.of, find_all(node, PlannedQuery)))
+    return [part.subplan for part in own_nodes(node) if isinstance(part, PlannedQuery)]
 
 
 def parts_of(operator: Operator) -> Iterator[Operator | Subplan]:
@@ -521,9 +527,9 @@ def parts_of(operator: Operator) -> Iterator[Operator | Subplan]:
         part = waiting.pop()
         if isinstance(part, Operator):
             yield part
-        elif isinstance(part, exp.Expr):
+        elif isinstance(part, Scalar):
             yield from subplans_in(part)
-        elif type(part) is tuple:
+        elif type(part) is tuple or isinstance(part, SortKey):
             waiting += reversed(part)
 
 

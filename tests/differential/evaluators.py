@@ -17,15 +17,14 @@ from typing import Any
 import msgspec
 import pyarrow as pa
 import trio
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
-from dsdb.sql.bind.render import engine_output, render
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.printer import engine_output, render
 from dsdb.sql.errors import SqlError
+from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.types.sql_type import INT, SqlType, TypeName
@@ -84,9 +83,9 @@ class Tables:
             table: [tuple(None if text is None else parse_text(text, column_type(name)) for name, text in row.items()) for row in rows]
             for table, rows in texts.items()
         }
-        self._bound: dict[Case, exp.Expr | SqlError] = {}
+        self._bound: dict[Case, Scalar | SqlError] = {}
 
-    def bound(self, case: Case) -> exp.Expr:
+    def bound(self, case: Case) -> Scalar:
         """Bind an expression.  Raises SqlError."""
         if case not in self._bound:
             (statement,) = parse_statements(f"SELECT {case.sql}")
@@ -115,7 +114,7 @@ class ByKey:
         except SqlError as error:
             return Answer(None, dict.fromkeys(range(len(rows)), _error(error)))
         assert is_evaluable(bound), case
-        type_ = type_of(bound)
+        type_ = bound.type
         function = compile_scalar(bound, {name: index for index, name in enumerate(self._tables.names[case.table])})
         cells = {}
         for key, row in enumerate(rows):
@@ -186,7 +185,7 @@ class OverRows:
         return cell
 
     def _select(self, cases: Sequence[Case], items: Sequence[str], condition: str) -> list[list[Cell]]:
-        types = [type_of(self._tables.bound(case)) for case in cases]
+        types = [self._tables.bound(case).type for case in cases]
         printed = [item.replace("{}", render(self._tables.bound(case))) for item, case in zip(items, cases)]
         outputs = ", ".join(f"{engine_output(text, type_)} AS v{number}" for number, (text, type_) in enumerate(zip(printed, types)))
         table = cases[0].table

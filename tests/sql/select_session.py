@@ -10,7 +10,6 @@ from dsdb.flow.exchange import Cut, partition_rows, partitioner
 from dsdb.flow.scanning import initials_of
 from dsdb.sql.bind.queries.whole_query import bind_whole_query
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.coerce import ParameterTypes
 from dsdb.sql.catalog.descriptors import (
     ColumnDescriptor,
     DatabaseDescriptor,
@@ -21,6 +20,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.execute.engine_queries.select import QueryRun
+from dsdb.sql.ir.scalars import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.select import SelectPlan, plan_select

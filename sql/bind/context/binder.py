@@ -12,18 +12,15 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import TESTED, type_of
 from dsdb.sql.bind.context.computed_calls import with_computed_calls
 from dsdb.sql.bind.context.session import Session, current_database, names_of
 from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
-from dsdb.sql.bind.rewriting import has_effects
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
-from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
+from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
 from dsdb.sql.bind.scalars.collations import in_locale
 from dsdb.sql.bind.scalars.domains import checking_domains
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
 from dsdb.sql.bind.stored.reading import stored_tree, view_query
@@ -39,6 +36,10 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
+from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.ir.properties import has_effects
+from dsdb.sql.ir.rewriting import first_position
+from dsdb.sql.ir.scalars import TESTED, ParameterTypes, Scalar
 from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.trees import copy_of
@@ -179,24 +180,24 @@ class StatementBinder:
         type_ = type_from(node, self.context.find_type)
         return type_ if type_.is_pseudo else stored_type(type_)
 
-    def bind_scalar(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
+    def bind_scalar(self, node: exp.Expr, scope: Scope, clause: str) -> Scalar:
         """Bind an expression.  If its type stays unknown, it is text."""
         with self.formats():
             bound = bind_scalar(node, scope, self.context.within(clause))
-            return coerce(bound, TEXT) if type_of(bound).name is UNKNOWN.name else bound
+            return coerce(bound, TEXT) if bound.type.name is UNKNOWN.name else bound
 
-    def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
+    def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> Scalar:
         """Bind an expression of type boolean."""
         with self.formats():
             return coerce_condition(bind_scalar(node, scope, self.context.within(clause)), clause)
 
-    def bind_assignment(self, node: exp.Expr, scope: Scope, column: ColumnDescriptor, clause: str) -> exp.Expr:
+    def bind_assignment(self, node: exp.Expr, scope: Scope, column: ColumnDescriptor, clause: str) -> Scalar:
         """Bind an expression, and cast it to the type of the column that it is assigned to.  Raises DatatypeMismatchError."""
         with self.formats():
             bound = bind_scalar(node, scope, self.context.within(clause))
             return assigned(bound, node, column)
 
-    def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
+    def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> Scalar:
         """Bind a stored expression of a table.  column: the one that gets its value.
 
         Indexes and generated columns are computed in UTC, so that all sessions compute the same values.  That matters for those of
@@ -204,7 +205,7 @@ class StatementBinder:
         """
         return (self.in_zone("UTC") if use in _FIXED else self).bind_for(stored_tree(text, use, table, self.names), use, scope, column)
 
-    def bind_for(self, node: exp.Expr, use: Use, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
+    def bind_for(self, node: exp.Expr, use: Use, scope: Scope, column: ColumnDescriptor | None = None) -> Scalar:
         """Bind an expression that is stored, or going to be."""
         if use in _FIXED and not self.context.is_fixed:
             fixed = copy(self)
@@ -217,7 +218,7 @@ class StatementBinder:
             return _as_expiry(self.bind_scalar(node, scope, use.value))
         return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
 
-    def bind_domain_check(self, text: str, value: SqlType) -> exp.Expr:
+    def bind_domain_check(self, text: str, value: SqlType) -> Scalar:
         """Bind the stored text of a domain's constraint, in which the value is the column TESTED of a type."""
         return self.bind_condition(stored_tree(text, Use.CHECK, None, self.names), value_scope(value), Use.CHECK.value)
 
@@ -227,20 +228,16 @@ class StatementBinder:
         with in_formats(self._fixed_formats or formats_of(self.session.settings)), in_locale(self.database.locale), checking_domains(self):
             yield
 
-    def computed(self, bound: exp.Expr) -> exp.Expr:
+    def computed(self, bound: Scalar) -> Scalar:
         """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
         return with_computed_calls(bound, self.catalog, self.session) if self.context.called or has_effects(bound) else bound
 
-    def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> Compiled:
+    def compile(self, bound: Scalar, columns: Mapping[str, int]) -> Compiled:
         """Compile a bound expression.  columns: position in the row by engine name.  Raises FeatureNotSupportedError."""
         bound = self.computed(bound)
         if not is_evaluable(bound):
-            raise FeatureNotSupportedError("this expression is only supported in queries", position=position_of(bound))
+            raise FeatureNotSupportedError("this expression is only supported in queries", position=first_position(bound))
         return compile_scalar(bound, columns)
-
-    def type_of(self, bound: exp.Expr) -> SqlType:
-        """Return the type of a bound expression."""
-        return type_of(bound)
 
     def bind_query(self, node: exp.Expr) -> WholeQuery:
         """Bind a query."""
@@ -270,9 +267,9 @@ def value_scope(type_: SqlType) -> QueryScope:
     return QueryScope((Relation(alias="", columns=columns),), columns)
 
 
-def _as_expiry(bound: exp.Expr) -> exp.Expr:
+def _as_expiry(bound: Scalar) -> Scalar:
     """Check that the expression of a row TTL gives a point in time.  Raises DatatypeMismatchError."""
-    if (type_ := type_of(bound).base).name not in (TIMESTAMPTZ.name, TIMESTAMP.name, DATE.name):
+    if (type_ := bound.type.base).name not in (TIMESTAMPTZ.name, TIMESTAMP.name, DATE.name):
         raise DatatypeMismatchError(f"{Use.TTL.value} must be of type timestamp with time zone, timestamp or date, not {type_}")
     return bound
 

@@ -12,11 +12,7 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant_of, routine_of
 from dsdb.sql.bind.context.session import Session, names_of
-from dsdb.sql.bind.facts import COMPUTE, IS_FIXED, Compute
-from dsdb.sql.bind.reductions import Reduction, reduction_of
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.stored.routine_names import dotted_name, routine_id_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
@@ -25,10 +21,13 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME, Volatility
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.rewriting import find_nodes, rewritten
+from dsdb.sql.ir.scalars import Call, Compute, Reduction, Scalar, constant_of
 from dsdb.sql.parse.parser import parse_body
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.statements import parse_program
-from dsdb.sql.parse.trees import copy_of, find, find_all, walk
+from dsdb.sql.parse.trees import find, find_all
 
 BODY_CHARS_MAX = 20_000
 
@@ -49,19 +48,25 @@ _CLOCKS = (exp.CurrentDate, exp.CurrentTime, exp.CurrentTimestamp, exp.Localtime
 _CLOCK_CALLS = frozenset({"now", "transaction_timestamp", "statement_timestamp"})
 
 
-def with_computed_calls(bound: exp.Expr, catalog: Catalog, session: Session) -> exp.Expr:
+def with_computed_calls(bound: Scalar, catalog: Catalog, session: Session) -> Scalar:
     """Return a bound expression whose calls of users' functions the evaluator can make.  Raises FeatureNotSupportedError."""
-    root = copy_of(bound)
-    for node in walk(root):
-        if (reduction := reduction_of(node)) is not None and reduction.is_quantified:
-            COMPUTE.set(node, _quantified(reduction._replace(step=with_computed_calls(reduction.step, catalog, session))))
-        if (called := routine_of(node)) is None:
+    computes: dict[int, Compute] = {}
+    for node in find_nodes(bound, Call):
+        if (reduction := node.reduction) is not None and reduction.is_quantified:
+            computes[id(node)] = _quantified(reduction._replace(step=with_computed_calls(reduction.step, catalog, session)))
+        if (called := node.routine) is None:
             continue
-        is_fixed = IS_FIXED.is_on(node)
         catalog = whole_database(catalog, called.routine.database_id)
-        _Check(catalog, None if is_fixed else names_of(catalog, session)).routine(called.routine)
-        COMPUTE.set(node, COMPUTERS[0](called, catalog, None if is_fixed else session))
-    return root
+        _Check(catalog, None if node.is_fixed else names_of(catalog, session)).routine(called.routine)
+        computes[id(node)] = COMPUTERS[0](called, catalog, None if node.is_fixed else session)
+
+    def computed(node: Scalar) -> Scalar | None:
+        if not isinstance(node, Call) or id(node) not in computes:
+            return None
+        call = node.with_operands([rewritten(operand, computed) for operand in node.operands])
+        return msgspec.structs.replace(call, compute=computes[id(node)])
+
+    return rewritten(bound, computed) if computes else bound
 
 
 def _quantified(reduction: Reduction) -> Compute:

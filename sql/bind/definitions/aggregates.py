@@ -6,7 +6,6 @@ transition(state, arguments) → state      inverse: the same      combine(state
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from dsdb.sql.bind.bound import constant
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.operators import operator_reference
 from dsdb.sql.bind.definitions.routines import bind_arguments, check_decided, named_type
@@ -23,6 +22,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     UndefinedFunctionError,
 )
+from dsdb.sql.ir.scalars import constant
 from dsdb.sql.parse.schema.aggregates import CreateAggregateStatement
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 

@@ -14,20 +14,21 @@ from copy import copy
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, type_of
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.stored_texts import Bind, resolved, stored_text
-from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import StoredText, Use, texts_of
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
-from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, Volatility
+from dsdb.sql.functions.registry import BY_NAME, Volatility
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
+from dsdb.sql.ir.properties import is_same
+from dsdb.sql.ir.rewriting import find_nodes, has_node
+from dsdb.sql.ir.scalars import Call, Cast, Parameter, Scalar
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import find, find_all, walk
+from dsdb.sql.parse.trees import find, find_all
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 _NOT_IMMUTABLE = {
@@ -94,7 +95,7 @@ def stored_expression(
 
 def key_type(text: str, table: TableDescriptor, binder: StatementBinder) -> SqlType:
     """Return the type of the stored key of an index."""
-    return binder.database.keyed(type_of(_bound(StoredText(Use.INDEX_KEY, text, table), table, binder)))
+    return binder.database.keyed(_bound(StoredText(Use.INDEX_KEY, text, table), table, binder).type)
 
 
 def check_immutable(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> None:
@@ -103,7 +104,7 @@ def check_immutable(stored: StoredText, table: TableDescriptor, binder: Statemen
         return
     bound = _bound(stored, table, binder.in_zone("UTC"))
     # The values of now() and its relatives are parameters of a statement.
-    if _volatilities(bound) - {Volatility.IMMUTABLE} or find(bound, exp.Parameter) is not None:
+    if _volatilities(bound) - {Volatility.IMMUTABLE} or has_node(bound, Parameter):
         raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use])
     if binder.session.settings["check_immutability"] == "on":
         if _depends_on_zone(stored, table, binder):
@@ -136,22 +137,22 @@ def enums_by_label(stored: StoredText, table: TableDescriptor, binder: Statement
     """Return the ids of the enum types whose labels decide the value of an expression, as in `m::text`.  ALTER TYPE changes these."""
     scope = Target(table, binder.database.name).stored_scope
     bound = _bound(stored, table, binder)
-    pairs = [(type_of(cast.this), type_of(cast)) for cast in find_all(bound, exp.Cast)]
-    pairs += [(type_of(call), TEXT) for call in find_all(bound, exp.Anonymous) if call.name.startswith("enum_")]
+    pairs = [(cast.operands[0].type, cast.type) for cast in find_nodes(bound, Cast)]
+    pairs += [(call.type, TEXT) for call in find_nodes(bound, Call) if call.name.startswith("enum_")]
     # The binder has folded the casts of constants.
     for cast in find_all(stored_tree(stored.text, stored.use, table, binder.names), exp.Cast):
         if not cast.this.is_string and not isinstance(cast.this, exp.Null | exp.Array):
-            pairs.append((type_of(binder.bind_scalar(cast.this, scope, stored.use.value)), binder.type_named(cast.to)))
+            pairs.append((binder.bind_scalar(cast.this, scope, stored.use.value).type, binder.type_named(cast.to)))
     labels = [[(each.element or each).labels for each in pair] for pair in pairs]
     return {each.type_id for pair in labels if None in pair for each in pair if each is not None}
 
 
-def is_volatile(bound: exp.Expr) -> bool:
+def is_volatile(bound: Scalar) -> bool:
     """Tell whether an expression has another value with each call, as random() has."""
     return Volatility.VOLATILE in _volatilities(bound)
 
 
-def _bound(stored: StoredText, table: TableDescriptor, binder: StatementBinder, tree: exp.Expr | None = None) -> exp.Expr:
+def _bound(stored: StoredText, table: TableDescriptor, binder: StatementBinder, tree: exp.Expr | None = None) -> Scalar:
     column = stored.holder if isinstance(stored.holder, ColumnDescriptor) else None
     tree = tree or stored_tree(stored.text, stored.use, table, binder.names)
     return binder.bind_for(tree, stored.use, Target(table, binder.database.name).stored_scope, column)
@@ -162,7 +163,7 @@ def _depends_on_zone(stored: StoredText, table: TableDescriptor, binder: Stateme
     for call in [each for each in find_all(tree, exp.Anonymous) if each.name == "age" and len(each.expressions) == 2]:
         # PostgreSQL takes age(a, b) for immutable, although its months depend on the zone.
         scope = Target(table, binder.database.name).stored_scope
-        if all(type_of(binder.bind_scalar(each, scope, "age")).definition.is_utc for each in call.expressions):
+        if all(binder.bind_scalar(each, scope, "age").type.definition.is_utc for each in call.expressions):
             call.set("expressions", [exp.AtTimeZone(this=each, zone=exp.Literal.string("UTC")) for each in call.expressions])
     return not is_same(*[_bound(stored, table, binder.in_zone(zone), tree) for zone in ("UTC", _OTHER_ZONE)])
 
@@ -182,6 +183,5 @@ def _depends_on_user(stored: StoredText, table: TableDescriptor, binder: Stateme
     return is_asked
 
 
-def _volatilities(bound: exp.Expr) -> set[Volatility]:
-    calls = [OVERLOADS.get(key) for node in walk(bound) if (key := call_of(node)) is not None]
-    return {called.volatility for called in calls if called is not None}
+def _volatilities(bound: Scalar) -> set[Volatility]:
+    return {call.overload.volatility for call in find_nodes(bound, Call)}

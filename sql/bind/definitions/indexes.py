@@ -11,7 +11,6 @@ from functools import partial
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
@@ -26,11 +25,7 @@ from dsdb.sql.catalog.options.storage_parameters import OF_CLASSES, OF_INDEXES, 
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors
 from dsdb.sql.catalog.released.corrected_functions import newly_filled
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.errors import (
-    FeatureNotSupportedError,
-    InvalidParameterError,
-    UndefinedColumnError,
-)
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, UndefinedColumnError
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.schema.indexes import ColumnName, CreateIndexStatement, IndexKey
@@ -234,7 +229,7 @@ def idle_collation(key: IndexKey, table: TableDescriptor, binder: StatementBinde
 def _collated_types(node: exp.Collate, table: TableDescriptor, binder: StatementBinder) -> list[SqlType]:
     """Return the types of a key with and without its COLLATE."""
     scope = Target(table, binder.database.name, schema=binder.names.schema_of(table)).scope
-    return [type_of(binder.bind_for(copy_of(each), Use.INDEX_KEY, scope)) for each in (node, node.this)]
+    return [binder.bind_for(copy_of(each), Use.INDEX_KEY, scope).type for each in (node, node.this)]
 
 
 def bare_key(node: exp.Expr) -> exp.Expr:

@@ -6,20 +6,20 @@
 Such a query runs once for a statement, and released nodes can bind it.  The others name the row as `catalog.policies.POLICY_ROW`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.queries.expansion import is_set_call
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Environment
 from dsdb.sql.bind.queries.whole_query import query_state
-from dsdb.sql.bind.relational import Query, Select, own_nodes
-from dsdb.sql.bind.rewriting import nodes_in
-from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.errors import UndefinedColumnError, UndefinedTableError
+from dsdb.sql.ir.properties import group_aggregates, is_set_call, is_window_call
+from dsdb.sql.ir.relational import Query, Select, own_nodes
+from dsdb.sql.ir.rewriting import nodes_in
+from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.parse.trees import copy_of, find
 
 _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "distinct"})
@@ -116,10 +116,10 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
     outputs = bound(*query.expressions)
     if sum(map(is_set_call, nodes_in(outputs))) > sum(map(is_set_call, nodes_in(bound(exp.Null())))):
         return None
-    if isinstance(place, exp.Exists) and any(map(contains_aggregate, outputs.values)):
+    if isinstance(place, exp.Exists) and group_aggregates(*outputs.values):
         return exp.true()  # an aggregate without GROUP BY returns a row, whatever the condition is
     has_keys = "distinct" in clauses and query.args["distinct"].args.get("on") is not None
-    if isinstance(place, exp.In) and (has_keys or any(find(each, exp.Window) or contains_aggregate(each) for each in outputs.values)):
+    if isinstance(place, exp.In) and (has_keys or group_aggregates(*outputs.values) or _has_window(outputs.values)):
         return None
     own, ties = list[exp.Expr](), list[exp.Expr]()
     for condition in _conjuncts(query.args["where"].this):
@@ -144,9 +144,14 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
     return exp.Anonymous(this="coalesce", expressions=[found, exp.false()]) if is_exact else found
 
 
-def _uses_only(value: exp.Expr, scope: QueryScope) -> bool:
+def _has_window(values: Sequence[Scalar]) -> bool:
+    """Tell whether some bound values have a call with OVER, also in a sub-query."""
+    return any(is_window_call(node) for value in values for node in nodes_in(value))
+
+
+def _uses_only(value: Scalar, scope: QueryScope) -> bool:
     """Tell whether a bound value has no other columns than those of a scope, apart from its sub-queries."""
-    return all(node.name in scope.engine_names for node in own_nodes(value) if isinstance(node, exp.Column))
+    return all(node.name in scope.engine_names for node in own_nodes(value) if isinstance(node, ColumnRef))
 
 
 def _conjuncts(condition: exp.Expr) -> list[exp.Expr]:

@@ -16,7 +16,6 @@ from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, policy_scope
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state, used_columns
-from dsdb.sql.bind.relational import Output, Select
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
@@ -28,6 +27,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.ir.relational import Output, Select
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.rows.client_tables import is_given

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.definitions.standard_bodies import with_sequence_ids
@@ -193,7 +192,7 @@ def _default(node: exp.Expr, argument: RoutineArgument, binder: StatementBinder)
         try:
             coerce(bound, argument.type, CastContext.ASSIGNMENT)
         except DatatypeMismatchError:
-            raise DatatypeMismatchError(f"argument of DEFAULT must be type {argument.type}, not type {type_of(bound)}") from None
+            raise DatatypeMismatchError(f"argument of DEFAULT must be type {argument.type}, not type {bound.type}") from None
 
     return text_to_store(with_sequence_ids(copy_of(node)), bind, binder, has_effects=True)
 

@@ -18,7 +18,6 @@ from dsdb.sql.bind.definitions.stored_texts import identifier, resolved, stored_
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.state import Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state
-from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import parameter_node
 from dsdb.sql.bind.scalars.routines.bodies import input_named, is_star_of_input
 from dsdb.sql.bind.scalars.routines.calls import Resolved
@@ -33,6 +32,7 @@ from dsdb.sql.bind.writes.statement import bind_writing
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.trees import copy_of, find_all

@@ -22,7 +22,6 @@ from dsdb.sql.bind.queries.output_names import UNNAMED
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import NamedTable
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.notes import Notes, noting
@@ -41,6 +40,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
 from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type

@@ -40,7 +40,7 @@ def bind_conversion(
                 hint=f'You might need to specify "USING {column.name}::{new_type}".',
             )
         return None
-    found = binder.type_of(binder.bind_scalar(using, Target(table, binder.database.name).scope, "USING"))
+    found = binder.bind_scalar(using, Target(table, binder.database.name).scope, "USING").type
     if isinstance(using, exp.Literal | exp.Null):
         return exp.Cast(this=using, to=action.type)
     if not is_assignable(found, new_type):

@@ -7,13 +7,12 @@ A barrier is a LIMIT that no query reaches.  The engine moves no condition below
 Not here: policies without sub-queries, which stay among their table's filters (`row_security.guarded`).
 """
 
-from dsdb.sql.bind.bound import Scalar, conjunction, conjuncts_of, constant, constant_of, is_constant
-from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.state import QueryState
-from dsdb.sql.bind.relational import ChangeInput, Relational, Select, SubQuery, TableInput
-from dsdb.sql.bind.rewriting import is_effect, with_children, with_queries
-from dsdb.sql.parse.trees import walk
+from dsdb.sql.ir.properties import is_effect, is_harmless
+from dsdb.sql.ir.relational import ChangeInput, Relational, Select, SubQuery, TableInput, own_nodes
+from dsdb.sql.ir.rewriting import with_children, with_queries
+from dsdb.sql.ir.scalars import Scalar, conjunction, conjuncts_of, constant, constant_of, is_constant
 from dsdb.sql.types.sql_type import BIGINT
 
 _ALL_ROWS = 2**61
@@ -61,4 +60,4 @@ def _take_conditions(source: BaseSource) -> tuple[Scalar | None, Scalar | None] 
 
 
 def _needs_gateway(condition: Scalar) -> bool:
-    return any(isinstance(node, SubQuery) or is_effect(node) for node in walk(condition))
+    return any(isinstance(node, SubQuery) or is_effect(node) for node in own_nodes(condition))

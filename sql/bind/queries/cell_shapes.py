@@ -25,33 +25,33 @@ from typing import Any, NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import (
+from dsdb.sql.bind.literal_parameters import DIGITS, KIND, SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, take_steps
+from dsdb.sql.bind.queries.state import QueryState
+from dsdb.sql.errors import SqlError
+from dsdb.sql.ir.properties import is_volatile
+from dsdb.sql.ir.relational import ParameterTable
+from dsdb.sql.ir.rewriting import has_query, nodes_in, rewritten
+from dsdb.sql.ir.scalars import (
     CellValue,
     ChosenParameter,
+    Comparator,
+    Constant,
+    Parameter,
+    Scalar,
     case_of,
+    comparison,
     constant,
     constant_of,
     decimal_type,
-    declared_type,
-    has_value,
-    mark,
     nullable_of,
-    parameter_of,
-    type_of,
 )
-from dsdb.sql.bind.facts import LITERAL, PARAMETER
-from dsdb.sql.bind.literal_parameters import DIGITS, KIND, SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, take_steps
-from dsdb.sql.bind.queries.state import QueryState
-from dsdb.sql.bind.relational import ParameterTable
-from dsdb.sql.bind.rewriting import has_query, is_volatile, rewritten
-from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.tokenizer import check_token_count
 from dsdb.sql.parse.trees import START, copy_of, find_all, walk
 from dsdb.sql.parse.values_cells import ValuesCells
 from dsdb.sql.text.fingerprint import joined
 from dsdb.sql.text.scanner import unquoted
-from dsdb.sql.types.sql_type import BOOL, INT, SqlType
+from dsdb.sql.types.sql_type import INT, SqlType
 from dsdb.storage.datum import INT64_MAX, Datum
 
 _LITERAL = re.compile(
@@ -91,25 +91,25 @@ class _Cells(NamedTuple):
 class CellColumn:
     """One column of VALUES, bound.  bind: binds a parsed cell, and casts it to the column's type."""
 
-    def __init__(self, state: QueryState, cells: ValuesCells, index: int, bind: Callable[[exp.Expr], exp.Expr]) -> None:
+    def __init__(self, state: QueryState, cells: ValuesCells, index: int, bind: Callable[[exp.Expr], Scalar]) -> None:
         self._state, self._bind = state, bind
         self._texts, self._starts = cells.texts[index :: cells.width], cells.starts[index :: cells.width]
         self.table: dict[str, list[Datum]] = {}
         """Its columns in the table of parameters, by engine name."""
-        self.bound: list[exp.Expr] = []
+        self.bound: list[Scalar] = []
         """A bound cell of each group."""
         self.equal_cells: list[tuple[exp.Expr, Sequence[int]]] = []
         """The parsed cells that were bound with their exact text, each with the numbers of its rows."""
         self._names: list[str] = []
         """Of the table's columns for literals, which all variants share."""
-        self._variants: list[exp.Expr] = []
+        self._variants: list[Scalar] = []
         """The expressions, numbered from 1.  Variant 0 is a value that the table has ready."""
         self._variant_of_row: list[Datum] = [0] * cells.row_count
         waiting = _shapes(self._texts)[::-1]
         while waiting:
             count = len(self.bound)
             waiting += reversed(self._bind_cells(waiting.pop()))
-            state.cell_nodes += sum(1 for bound in self.bound[count:] for _ in walk(bound))
+            state.cell_nodes += sum(map(len, map(nodes_in, self.bound[count:])))
             check_token_count(state.cell_nodes)
 
     @property
@@ -117,7 +117,7 @@ class CellColumn:
         """Whether a cell can be NULL."""
         return any(map(nullable_of, self.bound))
 
-    def value(self, type_: SqlType) -> exp.Expr:
+    def value(self, type_: SqlType) -> Scalar:
         """Return the column's value for a row of the table, which is complete after this call."""
         if len(self._variants) == 1 and all(self._variant_of_row):
             return self._variants[0]
@@ -126,10 +126,9 @@ class CellColumn:
             return ready
         name = self._state.engine_name()
         self.table[name] = self._variant_of_row
-        variant = mark(CellValue(this=name), INT, nullable=False)
+        variant = CellValue(name, type=INT, is_nullable=False)
         branches = [
-            (mark(exp.EQ(this=copy_of(variant), expression=constant(number, INT)), BOOL), value)
-            for number, value in enumerate(self._variants, start=1)
+            (comparison(Comparator.EQ, variant, constant(number, INT)), value) for number, value in enumerate(self._variants, start=1)
         ]
         return case_of(branches, ready, type_)
 
@@ -172,10 +171,10 @@ class CellColumn:
             with _positions_from(self._starts[row]):
                 bound = self._bind(node := _parsed(self._texts[row]))
             # A plan runs a sub-query once, so a volatile one cannot serve several rows.
-            served = [row] if has_query(bound) and any(map(is_volatile, walk(bound))) else rows[at:]
+            served = [row] if has_query(bound) and any(map(is_volatile, nodes_in(bound))) else rows[at:]
             self.bound.append(bound)
             self.equal_cells.append((node, served))
-            if has_value(bound):
+            if isinstance(bound, Constant):
                 self._fill(0, served, [constant_of(bound)] * len(served))
             else:
                 self._add_variant(bound, served)
@@ -210,27 +209,29 @@ class CellColumn:
         self._add_over_table(bound, literals.count, rows, results)
         return [cells.some(unfit)] if unfit else []
 
-    def _add_over_table(self, bound: exp.Expr, count: int, rows: Sequence[int], results: Sequence[Sequence[Any]]) -> None:
+    def _add_over_table(self, bound: Scalar, count: int, rows: Sequence[int], results: Sequence[Sequence[Any]]) -> None:
         """Add a bound cell for some rows.  results: their values for each of the literals' parameters, which follow `count` others."""
-        if LITERAL.is_on(bound):
-            self._fill(0, rows, results[PARAMETER.of(bound) - count - 1])
+        if isinstance(bound, Parameter) and bound.literal is not None:
+            self._fill(0, rows, results[bound.number - count - 1])
             return
         of_client: dict[int, int] = {each[0]: at for at, each in enumerate(results) if type(each[0]) is _Parameter}
         places: dict[int, int] = {}
 
-        def replace(node: exp.Expr) -> exp.Expr | None:
-            number = parameter_of(node) or 0
-            if LITERAL.is_on(node):
-                return self._column(places.setdefault(number - count - 1, len(places)), declared_type(node))
+        def replace(node: Scalar) -> Scalar | None:
+            if not isinstance(node, Parameter):
+                return None
+            number = node.number
+            if node.literal is not None:
+                return self._column(places.setdefault(number - count - 1, len(places)), node.declared_type)
             if number in of_client:
-                return mark(ChosenParameter(this=self._column(places.setdefault(of_client[number], len(places)), INT)), type_of(node))
+                return ChosenParameter(operands=(self._column(places.setdefault(of_client[number], len(places)), INT),), type=node.type)
             return None
 
         self._add_variant(rewritten(bound, replace), rows)
         for result, place in places.items():
             self._fill(place, rows, results[result])
 
-    def _add_variant(self, bound: exp.Expr, rows: Sequence[int]) -> None:
+    def _add_variant(self, bound: Scalar, rows: Sequence[int]) -> None:
         self._variants.append(bound)
         for row in rows:
             self._variant_of_row[row] = len(self._variants)
@@ -241,8 +242,8 @@ class CellColumn:
             self.table[self._names[-1]] = [None] * len(self._texts)
         return self._names[place]
 
-    def _column(self, place: int, type_: SqlType) -> exp.Expr:
-        return mark(CellValue(this=self._name(place)), type_)
+    def _column(self, place: int, type_: SqlType) -> Scalar:
+        return CellValue(self._name(place), type=type_).with_type(type_)
 
     def _fill(self, place: int, rows: Sequence[int], values: Sequence[Datum]) -> None:
         stored = self.table[self._name(place)]

@@ -16,7 +16,6 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
-from dsdb.sql.bind.rewriting import has_effects, has_query
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
@@ -27,6 +26,9 @@ from dsdb.sql.errors import (
     UndefinedFunctionError,
     WrongObjectTypeError,
 )
+from dsdb.sql.ir.properties import has_effects
+from dsdb.sql.ir.rewriting import has_query
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
@@ -45,9 +47,7 @@ class ChangesSource(BaseSource):
     is_net: give only the difference; moments: one or two bound scalars.
     """
 
-    def __init__(
-        self, input_name: str, stored: TableDescriptor, positions: dict[str, int], *, is_net: bool, moments: list[exp.Expr]
-    ) -> None:
+    def __init__(self, input_name: str, stored: TableDescriptor, positions: dict[str, int], *, is_net: bool, moments: list[Scalar]) -> None:
         super().__init__(input_name, with_change(stored), positions)
         self.stored = stored
         self.is_net = is_net
@@ -58,7 +58,7 @@ class ChangesSource(BaseSource):
         """False, because the gateway computes the changes."""
         return False
 
-    def scalars(self) -> list[exp.Expr]:
+    def scalars(self) -> list[Scalar]:
         """Return its moments."""
         return list(self.moments)
 
@@ -112,11 +112,11 @@ def _table(state: QueryState, name: exp.Column) -> TableDescriptor:
     return table
 
 
-def _moment(state: QueryState, node: exp.Expr) -> exp.Expr:
+def _moment(state: QueryState, node: exp.Expr) -> Scalar:
     bound = state.scalar(node, QueryScope((), ()), Clause.FUNCTION)
     if has_query(bound) or has_effects(bound):
         raise FeatureNotSupportedError("a moment cannot come from a sub-query or a call with an effect", position=position_of(node))
-    return coerce(bound, TEXT) if state.type_of(bound) == UNKNOWN else bound
+    return coerce(bound, TEXT) if bound.type == UNKNOWN else bound
 
 
 def _columns(table: TableDescriptor, positions: dict[str, int], names: Sequence[str], node: exp.Expr) -> tuple[RelationColumn, ...]:

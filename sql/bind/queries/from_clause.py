@@ -18,16 +18,12 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_by_key, conjunction, conjuncts_of, constant, constant_of, is_constant
-from dsdb.sql.bind.bound import column as column_node
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases, columns_of
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
-from dsdb.sql.bind.relational import CteReference, Derived, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes
-from dsdb.sql.bind.rewriting import column_names, has_volatile, is_effect, running_for
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.collations import present_locale
@@ -63,6 +59,11 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.functions.row_ids import ROW_ID
+from dsdb.sql.ir.properties import has_volatile, is_effect
+from dsdb.sql.ir.relational import CteReference, Derived, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes
+from dsdb.sql.ir.rewriting import column_names, running_for
+from dsdb.sql.ir.scalars import Comparator, Scalar, call_by_key, conjunction, conjuncts_of, constant, constant_of, is_constant
+from dsdb.sql.ir.scalars import column as column_node
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
@@ -127,7 +128,7 @@ def _names(left: FromItem, right: FromItem) -> FromItem:
     return FromItem(tree=None, relations=left.relations + right.relations, visible=left.visible + right.visible, filterable=())
 
 
-def _repeated(state: QueryState, left: FromItem, right: FromItem, conditions: Sequence[exp.Expr], *, is_outer: bool) -> Item | None:
+def _repeated(state: QueryState, left: FromItem, right: FromItem, conditions: Sequence[Scalar], *, is_outer: bool) -> Item | None:
     """Return the join of a function to the rows that its arguments refer to, or None for other joins.
 
     It keeps the order of the function's rows.  The engine runs LATERAL joins as hash joins, which lose it.
@@ -271,7 +272,7 @@ def _has_indexed_ids(tree: PartitionTree) -> bool:
     return any(map(has_indexed_ids, tree.leaves))
 
 
-def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[RelationColumn, ...]) -> list[exp.Expr]:
+def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[RelationColumn, ...]) -> list[Scalar]:
     """Bind the parts of partition keys as the keys of indexes are bound: alike for all sessions, and without rights."""
     scope, context = QueryScope((Relation(alias=tree.table.name, columns=columns),), columns), state.context.within(Use.INDEX_KEY.value)
     context.is_fixed, context.access = True, None
@@ -280,7 +281,7 @@ def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[Relat
         return [bind_scalar(stored_tree(text, Use.INDEX_KEY, tree.table, state.names), scope, context) for text in texts]
 
 
-def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> exp.Expr:
+def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> Scalar:
     """Return the condition that chooses the rows of TABLESAMPLE: each one by chance, or with REPEATABLE by a hash of its key."""
     refuse_clauses(sample, "method", "percent", "seed")
     if sample.args["method"].name.upper() not in ("SYSTEM", "BERNOULLI"):
@@ -290,11 +291,11 @@ def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> exp.E
     if isinstance(value, float) and not 0 <= value <= 100:
         raise InvalidSampleError("sample percentage must be between 0 and 100", position=position_of(sample))
     if sample.args.get("seed") is None:
-        return compare(exp.LT, make_call("*", [make_call("random", [], None), constant(100.0, DOUBLE)], None), percent)
+        return compare(Comparator.LT, make_call("*", [make_call("random", [], None), constant(100.0, DOUBLE)], None), percent)
     seed = coerce(state.scalar(sample.args["seed"], QueryScope((), ()), Clause.FUNCTION), DOUBLE)
     key = [source.columns[at] for at in (source.tree or rows_of(source.table)).key_positions]
     row_id = call_by_key(ROW_ID, [column_node(each.engine_name, each.type, nullable=False) for each in key], TID, nullable=False)
-    return compare(exp.LT, make_call("SAMPLE_PERCENT", [row_id, seed], None), percent)
+    return compare(Comparator.LT, make_call("SAMPLE_PERCENT", [row_id, seed], None), percent)
 
 
 def _referenced(state: QueryState, reference: ViewReference) -> TableDescriptor:
@@ -472,7 +473,7 @@ def _filterable(side: str, left: FromItem, right: FromItem) -> tuple[tuple[tuple
             return (left.filterable, left.filterable), (right.filterable, right.filterable)
 
 
-def push_down(conditions: Sequence[exp.Expr], sources: Sequence[BaseSource]) -> list[exp.Expr]:
+def push_down(conditions: Sequence[Scalar], sources: Sequence[BaseSource]) -> list[Scalar]:
     """Add each condition on the columns of a single source to that source's filters.  Return the other conditions.
 
     Virtual tables take none, because the engine gets all their rows.
@@ -533,7 +534,7 @@ def _with_visible(
             merged.append(kept)
             continue
         value = state.merge_using_columns(*pair, side)
-        column = RelationColumn(name=pair[0].name, engine_name=state.engine_name(), type=state.type_of(value))
+        column = RelationColumn(name=pair[0].name, engine_name=state.engine_name(), type=value.type)
         merged.append(column)
         projections.append(Output(column.engine_name, value))
     if not projections:

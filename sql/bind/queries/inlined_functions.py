@@ -10,12 +10,8 @@ Not here: which bodies are simple, and functions in expressions (`dsdb.sql.bind.
 
 from contextlib import suppress
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
-from dsdb.sql.bind.relational import Select, outputs_of
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.routines.bodies import result_form
 from dsdb.sql.bind.scalars.routines.calls import Resolved
@@ -23,7 +19,8 @@ from dsdb.sql.bind.scalars.routines.inlining import inlining, is_plain, of_type,
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.relational import Select, outputs_of
+from dsdb.sql.ir.scalars import ColumnRef
 from dsdb.sql.types.sql_type import VOID
 
 
@@ -53,10 +50,10 @@ def _with_result_types(state: QueryState, bound: BoundQuery, resolved: Resolved)
     values = bound.values()
     values = [of_type(coerce(value, type_, CastContext.ASSIGNMENT), type_) for value, type_ in zip(values, form.types)]
     if fields is not None and not form.is_row:
-        values = [field_of(copy_of(values[0]), at) for at in range(len(fields.names))]
+        values = [field_of(values[0], at) for at in range(len(fields.names))]
     outputs = {state.engine_name(): value for value in values}
     tree = Select(outputs_of(outputs), state.derived(bound.tree))
-    passed = {name: value.name for name, value in outputs.items() if isinstance(value, exp.Column)}
+    passed = {name: value.name for name, value in outputs.items() if isinstance(value, ColumnRef)}
     filterable = [PassedSource(table, {name: own for name, own in passed.items() if own in table.positions}) for table in bound.filterable]
-    columns = [RelationColumn(name="", engine_name=name, type=type_of(value)) for name, value in outputs.items()]
+    columns = [RelationColumn(name="", engine_name=name, type=value.type) for name, value in outputs.items()]
     return BoundQuery(tree=tree, columns=tuple(columns), filterable=tuple(filterable))

@@ -7,11 +7,8 @@ from dataclasses import replace
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, column_for, column_of, constant, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.relational import Output, Select
-from dsdb.sql.bind.rewriting import sorted_by, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce, refuse_order
 from dsdb.sql.bind.scalars.collations import refuse_conflict
 from dsdb.sql.bind.scalars.conditions import compare
@@ -26,21 +23,38 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.relational import Output, Select
+from dsdb.sql.ir.rewriting import find_nodes, with_columns
+from dsdb.sql.ir.scalars import (
+    ColumnRef,
+    Comparator,
+    Over,
+    Scalar,
+    SortKey,
+    as_aggregate,
+    case_of,
+    coalesce_of,
+    column_for,
+    column_of,
+    constant,
+    is_constant,
+    with_sorted_values,
+)
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of, find_all, walk
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.datum import INT64_MAX
 
 _NO_LIMIT = ("ALL", "all")
 
 
-def ordered(element: exp.Expr, node: exp.Expr) -> exp.Ordered:
+def ordered(element: exp.Expr | None, node: Scalar) -> SortKey:
     """Make an element of ORDER BY from a bound expression, with the direction and NULL order of the unbound element."""
-    refuse_conflict(type_of(refuse_order(node)))
+    refuse_conflict(refuse_order(node).type)
     if not isinstance(element, exp.Ordered):
-        return exp.Ordered(this=node, desc=False, nulls_first=False)
+        return SortKey(node)
     refuse_clauses(element, "this", "desc", "nulls_first", "using")
-    return exp.Ordered(this=node, desc=bool(element.args.get("desc")), nulls_first=bool(element.args.get("nulls_first")))
+    return SortKey(node, bool(element.args.get("desc")), bool(element.args.get("nulls_first")))
 
 
 def with_limits(state: QueryState, body: Select, query: exp.Expr, environment: Environment) -> Select:
@@ -79,37 +93,36 @@ def _with_ties(state: QueryState, body: Select, query: exp.Expr) -> Select:
     note_since(4)
     renamed = {name: column_for(state.engine_name(), value) for name, value in body.outputs}
     inner = [Output(renamed[name].name, value) for name, value in body.outputs]
-    written, order = [with_columns(element, renamed) for element in body.order], []
+    written, order = with_sorted_values(body.order, lambda value: with_columns(value, renamed)), []
     for element in written:
-        if not any(column_of(element.this) == name for name, _ in inner):
-            inner.append(Output(state.engine_name(), element.this))
-            element = sorted_by(element, column_for(*inner[-1]))
+        if not any(column_of(element.value) == name for name, _ in inner):
+            inner.append(Output(state.engine_name(), element.value))
+            element = element.of(column_for(*inner[-1]))
         order.append(element)
     keys = tuple([with_columns(key, renamed) for key in body.distinct_on])
-    rows = replace(body, outputs=tuple(inner), distinct_on=keys, order=tuple(written) if keys else (), limit=None, offset=None)
-    window = exp.Window(this=make_call("rank", [], None), order=exp.Order(expressions=list(map(copy_of, order))) if order else None)
-    rank = Output(state.engine_name(), mark(window, BIGINT, nullable=False))
+    rows = replace(body, outputs=tuple(inner), distinct_on=keys, order=written if keys else (), limit=None, offset=None)
+    rank = Output(state.engine_name(), as_aggregate(make_call("rank", [], None)).with_over(Over(order=tuple(order))))
     ranked = Select((*[Output(name, column_for(name, value)) for name, value in inner], rank), state.derived(rows))
-    place = column_for(*rank)
+    place: Scalar = column_for(*rank)
     if body.offset is not None:
         place = make_call("-", [place, _or_else(body.offset, 0)], None)
     # A count that is not positive stays the LIMIT, which gives no rows or an error.
-    is_positive = compare(exp.GT, copy_of(body.limit), constant(0, BIGINT))
+    is_positive = compare(Comparator.GT, body.limit, constant(0, BIGINT))
     return Select(
         tuple(map(Output, renamed, renamed.values())),
         state.derived(ranked),
-        where=compare(exp.LTE, place, _or_else(body.limit, INT64_MAX)),
+        where=compare(Comparator.LE, place, _or_else(body.limit, INT64_MAX)),
         order=tuple(order),
-        limit=case_of([(is_positive, constant(None, BIGINT))], copy_of(body.limit), BIGINT),
+        limit=case_of([(is_positive, constant(None, BIGINT))], body.limit, BIGINT),
         offset=body.offset,
     )
 
 
-def _or_else(count: exp.Expr, absent: int) -> exp.Expr:
-    return mark(exp.Coalesce(this=copy_of(count), expressions=[constant(absent, BIGINT)]), BIGINT) if nullable_of(count) else copy_of(count)
+def _or_else(count: Scalar, absent: int) -> Scalar:
+    return coalesce_of([count, constant(absent, BIGINT)], BIGINT) if count.is_nullable else count
 
 
-def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: str) -> exp.Expr:
+def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: str) -> Scalar:
     scope = QueryScope((), (), environment.parent, environment.ctes)
     try:
         bound = state.scalar(raw, scope, Clause.LIMIT)
@@ -117,6 +130,6 @@ def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: s
         if any(isinstance(node, exp.Column) for node in walk(raw, prune=lambda node: isinstance(node, exp.Query))):
             raise InvalidColumnReferenceError(f"argument of {clause} must not contain variables", position=error.position) from error
         raise
-    if any(node.name in outer.engine_names for node in find_all(bound, exp.Column) for outer in scope.outwards()):
+    if any(node.name in outer.engine_names for node in find_nodes(bound, ColumnRef) for outer in scope.outwards()):
         note_since(4)
     return coerce(bound, BIGINT, CastContext.ASSIGNMENT)

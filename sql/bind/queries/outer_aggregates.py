@@ -11,38 +11,26 @@ Invariants:
 from collections.abc import Callable, Set
 from dataclasses import replace
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column_for
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.relational import Derived, Select, SubQuery, filler, group_keys, outputs_of, own_nodes
-from dsdb.sql.bind.rewriting import column_names, columns_in, rewritten, rewritten_by_level
-from dsdb.sql.bind.scalars.calls import is_aggregate, is_windowed
 from dsdb.sql.errors import GroupingError
+from dsdb.sql.ir.properties import is_group_aggregate
+from dsdb.sql.ir.relational import Derived, Select, SubQuery, filler, group_keys, outputs_of
+from dsdb.sql.ir.rewriting import column_names, columns_in, rewritten, rewritten_by_level
+from dsdb.sql.ir.scalars import Scalar, column_for
 
 
-def is_group_aggregate(node: exp.Expr) -> bool:
-    """Return whether a bound node is an aggregate without OVER, or the FILTER around one."""
-    return is_aggregate(node.this if isinstance(node, exp.Filter) else node) and not is_windowed(node)
-
-
-def is_grouped(select: Select) -> bool:
-    """Tell whether a SELECT gives a row for each group."""
-    return bool(select.group or select.having) or any(map(is_group_aggregate, own_nodes(*select.results)))
-
-
-def is_key_aggregate(node: exp.Expr, own: Set[str]) -> bool:
+def is_key_aggregate(node: Scalar, own: Set[str]) -> bool:
     """Tell whether a node in a sub-query stands for a key (`group_by.GroupKey`) of the outer query that has some columns."""
     return is_group_aggregate(node) and set() < column_names([node]) <= own
 
 
-def move_outer_aggregates(bound: exp.Expr, scope: QueryScope, new_name: Callable[[], str]) -> exp.Expr:
+def move_outer_aggregates(bound: Scalar, scope: QueryScope, new_name: Callable[[], str]) -> Scalar:
     """Replace the aggregates of outer queries in a bound expression by columns, and add them to those queries' scopes.
 
     Raises: GroupingError, if the clause that is being bound in an aggregate's query allows none, or if aggregates are nested.
     """
 
-    def moved(node: exp.Expr) -> exp.Expr | None:
+    def moved(node: Scalar) -> Scalar | None:
         if not is_group_aggregate(node):
             return node if isinstance(node, SubQuery) else None
         names = column_names([node])
@@ -61,9 +49,9 @@ def move_outer_aggregates(bound: exp.Expr, scope: QueryScope, new_name: Callable
 
 def lift_above_groups(body: Select, scope: QueryScope, new_name: Callable[[], str], query_name: str) -> Select:
     """Split a bound, grouped SELECT in two: a sub-query computes the keys and all aggregates, and the rest reads its columns."""
-    outputs = columns_in(group_keys(body.group)) | scope.aggregates
+    outputs: dict[str, Scalar] = {**columns_in(group_keys(body.group)), **scope.aggregates}
 
-    def lifted(node: exp.Expr, is_nested: bool) -> exp.Expr | None:
+    def lifted(node: Scalar, is_nested: bool) -> Scalar | None:
         if not is_group_aggregate(node):
             return None
         if is_nested and not is_key_aggregate(node, scope.engine_names):

@@ -3,9 +3,8 @@
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
-from dsdb.sql.bind.bound import call_of, type_of
 from dsdb.sql.bind.type_names import type_from
-from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.ir.scalars import Call, Scalar
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, DEFINITIONS, NUMERIC, TypeName
 
@@ -104,10 +103,7 @@ def _strong_name(node: exp.Expr) -> str | None:
     return None if isinstance(node, _WEAK) else _name(node, None)
 
 
-def result_column(name: str, bound: exp.Expr) -> ResultColumn:
+def result_column(name: str, bound: Scalar) -> ResultColumn:
     """Return the result column of a bound expression."""
-    called = bound
-    while isinstance(called, exp.Filter | exp.Window):
-        called = called.this
-    key, type_ = call_of(called), type_of(bound)
-    return ResultColumn(name, COMPUTED_NUMERIC if type_ == NUMERIC and key is not None and OVERLOADS[key].result == "numeric" else type_)
+    is_computed = isinstance(bound, Call) and bound.overload.result == "numeric" and bound.type == NUMERIC
+    return ResultColumn(name, COMPUTED_NUMERIC if is_computed else bound.type)

@@ -17,7 +17,6 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, is_constant, nullable_of, type_of
 from dsdb.sql.bind.queries.cell_query import bind_cells
 from dsdb.sql.bind.queries.cell_shapes import parsed_rows
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
@@ -28,20 +27,6 @@ from dsdb.sql.bind.queries.search_and_cycle import check_clauses, clauses_of, pa
 from dsdb.sql.bind.queries.select import bind_select
 from dsdb.sql.bind.queries.spelled_sets import spelled_set_operation
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
-from dsdb.sql.bind.relational import (
-    CommonTable,
-    Compound,
-    CteReference,
-    Modify,
-    Output,
-    Query,
-    Recursion,
-    Select,
-    SetOperator,
-    ValuesList,
-    filler,
-)
-from dsdb.sql.bind.rewriting import find_relations, has_effects, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, collation_of_type, common_collation, refuse_conflict
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
@@ -55,6 +40,22 @@ from dsdb.sql.errors import (
     InvalidColumnReferenceError,
     SqlSyntaxError,
 )
+from dsdb.sql.ir.properties import has_effects
+from dsdb.sql.ir.relational import (
+    CommonTable,
+    Compound,
+    CteReference,
+    Modify,
+    Output,
+    Query,
+    Recursion,
+    Select,
+    SetOperator,
+    ValuesList,
+    filler,
+)
+from dsdb.sql.ir.rewriting import find_relations, with_columns
+from dsdb.sql.ir.scalars import Scalar, column, is_constant, type_of, with_sorted_values
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.values_cells import CELLS
@@ -145,8 +146,8 @@ def cast_query(state: QueryState, bound: BoundQuery, types: Sequence[SqlType]) -
         if found.type != wanted == found.type.shown
     }
     if oids:
-        order, distinct_on = (tuple([with_columns(key, oids) for key in keys]) for keys in (select.order, select.distinct_on))
-        select = replace(select, order=order, distinct_on=distinct_on)
+        order = with_sorted_values(select.order, lambda key: with_columns(key, oids))
+        select = replace(select, order=order, distinct_on=tuple([with_columns(key, oids) for key in select.distinct_on]))
     columns = tuple([msgspec.structs.replace(found, type=wanted) for found, wanted in zip(columns, types)])
     return BoundQuery(tree=replace(select, outputs=tuple(outputs)), columns=columns)
 
@@ -185,7 +186,7 @@ def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, 
     return BoundQuery(tree=with_limits(state, replace(select, order=tuple(elements)), node, environment), columns=columns)
 
 
-def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColumn], scope: QueryScope, query: exp.Expr) -> exp.Expr:
+def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColumn], scope: QueryScope, query: exp.Expr) -> Scalar:
     if isinstance(raw, exp.Literal) and raw.is_int:
         number = int(raw.this)
         if not 1 <= number <= len(columns):
@@ -245,7 +246,7 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
     return bound
 
 
-def _output(bound: BoundQuery, at: int) -> exp.Expr:
+def _output(bound: BoundQuery, at: int) -> Scalar:
     """Return the expression of an output, or else a column that stands for it."""
     return (bound.tree.values if isinstance(bound.tree, Select) and not bound.tree.is_star else bound.values())[at]
 
@@ -275,15 +276,15 @@ def _bind_values(state: QueryState, node: exp.Values, environment: Environment) 
             for row, value in zip(rows, values):
                 row[index] = value
         else:
-            found = type_of(rows[0][index])
-        is_nullable = any(nullable_of(row[index]) for row in rows)
+            found = rows[0][index].type
+        is_nullable = any(row[index].is_nullable for row in rows)
         columns.append(
             RelationColumn(name=f"column{index + 1}", engine_name=state.engine_name(), type=found, nullable=is_nullable, ordinal=index)
         )
     return BoundQuery(tree=_values_tree(state, rows, columns), columns=tuple(columns))
 
 
-def _values_tree(state: QueryState, rows: Sequence[Sequence[exp.Expr]], columns: Sequence[RelationColumn]) -> Select:
+def _values_tree(state: QueryState, rows: Sequence[Sequence[Scalar]], columns: Sequence[RelationColumn]) -> Select:
     if len(rows) == 1:
         return Select(outputs_for(columns, rows[0]))
     names, types = tuple([found.engine_name for found in columns]), tuple(map(type_of, rows[0]))

@@ -21,12 +21,15 @@ from dsdb.sql.parse.trees import copy_of, walk
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE)
 
 
+_EXPANDED = (exp.In, *_COMPARISONS)
+
+
 def expand_rows(expr: exp.Expr, *, is_filter: bool = False) -> exp.Expr:
     """Rewrite the comparisons of rows with sub-queries in an unbound expression.  Those inside its sub-queries are rewritten later.
 
     is_filter: it matters only whether the expression is true.
     """
-    if not any(_expansion(node) is not None for node in _own_nodes(expr)):
+    if isinstance(expr, exp.Column) or not any(_expansion(node) is not None for node in _own_nodes(expr) if isinstance(node, _EXPANDED)):
         return expr
     return _expanded(copy_of(expr), is_filter=is_filter)
 

@@ -12,19 +12,18 @@ from dataclasses import replace
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, column_for, conjunction
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope, Relation
 from dsdb.sql.bind.queries.state import QueryState
-from dsdb.sql.bind.relational import AnyBlock, Derived, Expansion, JoinSide, Output, Query, RowLock, Select, TableInput
-from dsdb.sql.bind.rewriting import find_relations, has_window
-from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.ir.properties import group_aggregates, window_calls
+from dsdb.sql.ir.relational import AnyBlock, Derived, Expansion, JoinSide, Output, Query, RowLock, Select, TableInput
+from dsdb.sql.ir.rewriting import find_relations
+from dsdb.sql.ir.scalars import column, column_for, conjunction
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.table.table_rows import rows_of
 
@@ -124,7 +123,7 @@ class _Locking:
         policies = [source.policy, self._state.row_policy(source, (UPDATE,))]
         source.policy = conjunction([policy for policy in policies if policy is not None])
         found = [source.columns[position] for position in (source.tree or rows_of(table)).key_positions]
-        key = (*map(copy_of, source.operands), *[column(each.engine_name, each.type, nullable=each.nullable) for each in found])
+        key = (*source.operands, *[column(each.engine_name, each.type, nullable=each.nullable) for each in found])
         yield RowLock(table, source.input_name, key, self._wait, _STRENGTHS[self._words], source.tree)
 
     def _checked(self, body: Query) -> Select:
@@ -135,8 +134,8 @@ class _Locking:
             "DISTINCT clause": body.is_distinct,
             "GROUP BY clause": body.group,
             "HAVING clause": body.having,
-            "window functions": has_window(body.results),
-            "aggregate functions": any(map(contains_aggregate, body.results)),
+            "window functions": window_calls(*body.results),
+            "aggregate functions": group_aggregates(*body.results),
         }
         for words in filter(refused.get, refused):
             raise self._refusal(f"is not allowed with {words}")

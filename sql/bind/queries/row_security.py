@@ -12,19 +12,15 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, case_of, conjuncts_of, constant, is_constant
 from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor, conditions_for
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import InsufficientPrivilegeError
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.properties import is_harmless
+from dsdb.sql.ir.scalars import Scalar, case_of, conjuncts_of, constant
 from dsdb.sql.types.sql_type import BOOL
-
-_HARMLESS = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Is, exp.In, exp.Not, exp.And, exp.Or, exp.Paren, exp.Column)
-"""Nodes that cannot raise an error for any row."""
-_HARMLESS_CALLS = ("=ANY(any,anyarray)", "<>ALL(any,anyarray)")
 
 
 def policy_of(
@@ -56,25 +52,12 @@ def policy_of(
     return condition
 
 
-def guarded(policy: exp.Expr | None, conditions: Sequence[exp.Expr]) -> list[exp.Expr]:
+def guarded(policy: Scalar | None, conditions: Sequence[Scalar]) -> list[Scalar]:
     """Return bound conditions behind a bound policy."""
     if policy is None:
         return list(conditions)
     return [*conjuncts_of(policy), *[each if is_harmless(each) else _behind(policy, each) for each in conditions]]
 
 
-def is_harmless(condition: exp.Expr) -> bool:
-    """Tell whether a bound condition cannot raise an error for any row."""
-    pending = [condition]
-    while pending:
-        node = pending.pop()
-        if is_constant(node) or isinstance(node, exp.Parameter | exp.Column):
-            continue
-        if not isinstance(node, _HARMLESS) and call_of(node) not in _HARMLESS_CALLS:
-            return False
-        pending += node.iter_expressions()
-    return True
-
-
-def _behind(policy: exp.Expr, condition: exp.Expr) -> exp.Expr:
-    return case_of([(copy_of(policy), condition)], constant(False, BOOL), BOOL)
+def _behind(policy: Scalar, condition: Scalar) -> Scalar:
+    return case_of([(policy, condition)], constant(False, BOOL), BOOL)

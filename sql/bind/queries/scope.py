@@ -15,11 +15,8 @@ from copy import copy
 from typing import Any
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind import bound
 from dsdb.sql.bind.queries.row_security import guarded
-from dsdb.sql.bind.relational import Item, Join, Output, Query, Select, TableInput
 from dsdb.sql.bind.scalars.binder import ScopeColumn, TableRow, WholeRow
 from dsdb.sql.bind.scalars.meant_types import MEANT_COLUMNS
 from dsdb.sql.bind.stored.notes import current_notes, note_since
@@ -37,7 +34,9 @@ from dsdb.sql.errors import (
     UndefinedColumnError,
     UndefinedTableError,
 )
-from dsdb.sql.parse.trees import copy_of, find_all
+from dsdb.sql.ir.relational import Item, Join, Output, Query, Select, TableInput
+from dsdb.sql.ir.rewriting import with_names
+from dsdb.sql.ir.scalars import Scalar, column
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import Origin, origins_of
 from dsdb.sql.table.partitions.tree import PartitionTree
@@ -90,7 +89,7 @@ def columns_of(table: TableDescriptor, columns: Sequence[RelationColumn]) -> tup
     return tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name, origin=origin) for each, origin in pairs])
 
 
-def outputs_for(columns: Iterable[RelationColumn], values: Iterable[exp.Expr]) -> tuple[Output, ...]:
+def outputs_for(columns: Iterable[RelationColumn], values: Iterable[Scalar]) -> tuple[Output, ...]:
     """Return the outputs that give some columns their values."""
     return tuple([Output(column.engine_name, value) for column, value in zip(columns, values)])
 
@@ -113,7 +112,7 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """The named type of its rows, or the table or view that has it."""
     table: TableDescriptor | None = None
     """The table whose system columns it has.  Its columns are then those of that table, in their order."""
-    operands: Sequence[exp.Expr] | None = None
+    operands: Sequence[Scalar] | None = None
     """Of a partitioned table: the scalars that decide the partition of a row."""
     is_written: bool = False
     """Whether the statement writes it."""
@@ -160,8 +159,8 @@ class BaseSource:
         self.input_name = input_name
         self.table = table
         self.positions = positions
-        self.filters: list[exp.Expr] = []
-        self.policy: exp.Expr | None = None
+        self.filters: list[Scalar] = []
+        self.policy: Scalar | None = None
         """Condition of row-level security."""
         self.columns: tuple[RelationColumn, ...] = ()
         self.access: Access | None = None
@@ -173,7 +172,7 @@ class BaseSource:
         """The covering index that the optimiser has chosen for the engine's scan."""
         self.tree: PartitionTree | None = None
         """The partitions whose rows it has."""
-        self.operands: Sequence[exp.Expr] = ()
+        self.operands: Sequence[Scalar] = ()
         """Those of that tree, bound."""
 
     @property
@@ -185,7 +184,7 @@ class BaseSource:
         """Return the item of FROM that reads it."""
         return TableInput(self.input_name, tuple(self.positions))
 
-    def conditions(self, more: Sequence[exp.Expr] = ()) -> list[exp.Expr]:
+    def conditions(self, more: Sequence[Scalar] = ()) -> list[Scalar]:
         """Return the policy, and behind it the filters and some more conditions."""
         return guarded(self.policy, [*self.filters, *more])
 
@@ -195,15 +194,15 @@ class BaseSource:
         other.filters = list(self.filters)
         return other
 
-    def scalars(self) -> list[exp.Expr]:
+    def scalars(self) -> list[Scalar]:
         """Return the expressions that belong to it, and not to the query's tree."""
         return self.conditions()
 
-    def takes(self, condition: exp.Expr) -> bool:
+    def takes(self, condition: Scalar) -> bool:
         """Tell whether a condition may see all rows of the table."""
         return True
 
-    def add_filter(self, condition: exp.Expr) -> None:
+    def add_filter(self, condition: Scalar) -> None:
         """Add a condition on the table's columns."""
         self.filters.append(condition)
 
@@ -215,22 +214,19 @@ class PassedSource(BaseSource):
     allows: tells which conditions may pass.
     """
 
-    def __init__(self, inner: BaseSource, names: Mapping[str, str], allows: Callable[[exp.Expr], bool] = lambda _: True) -> None:
+    def __init__(self, inner: BaseSource, names: Mapping[str, str], allows: Callable[[Scalar], bool] = lambda _: True) -> None:
         super().__init__(inner.input_name, inner.table, {output: inner.positions[name] for output, name in names.items()})
         self._inner = inner
         self._names = names
         self._allows = allows
 
-    def takes(self, condition: exp.Expr) -> bool:
+    def takes(self, condition: Scalar) -> bool:
         """Tell whether a condition may pass all views above the table."""
         return self._allows(condition) and self._inner.takes(condition)
 
-    def add_filter(self, condition: exp.Expr) -> None:
+    def add_filter(self, condition: Scalar) -> None:
         """Add a condition on outputs as one on the table's columns."""
-        renamed = copy_of(condition)
-        for node in find_all(renamed, exp.Column):
-            node.this.set("this", self._names[node.name])
-        self._inner.add_filter(renamed)
+        self._inner.add_filter(with_names(condition, self._names))
 
 
 class BoundQuery(msgspec.Struct, kw_only=True):
@@ -243,9 +239,9 @@ class BoundQuery(msgspec.Struct, kw_only=True):
     columns: tuple[RelationColumn, ...]
     filterable: tuple[BaseSource, ...] = ()
 
-    def values(self) -> list[exp.Expr]:
+    def values(self) -> list[Scalar]:
         """Make the nodes by which an outer query reads its columns."""
-        return [bound.column(each.engine_name, each.type, nullable=each.nullable) for each in self.columns]
+        return [column(each.engine_name, each.type, nullable=each.nullable) for each in self.columns]
 
 
 class FromItem(msgspec.Struct, kw_only=True):
@@ -283,7 +279,7 @@ class QueryScope:
         self.engine_names.update(column.engine_name for column in visible)
         self.named: dict[str, RelationColumn] = {}
         """Its columns that names have meant so far, by engine name."""
-        self.aggregates: dict[str, exp.Expr] = {}
+        self.aggregates: dict[str, Scalar] = {}
         """Aggregates of this query that stand in its sub-queries, by the engine name that replaces them there (`outer_aggregates`)."""
         self.clause_without_aggregates: str | None = "FROM"
         """The clause that is being bound, or None if it allows aggregates."""

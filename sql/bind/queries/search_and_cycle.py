@@ -12,7 +12,6 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, column, constant, type_of
 from dsdb.sql.bind.queries.recursion import references
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, QueryState
@@ -20,6 +19,7 @@ from dsdb.sql.bind.scalars.coerce import refuse_equality, unify
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.ir.scalars import Scalar, case_of, column, constant, type_of
 from dsdb.sql.parse.dialect.nodes import BREADTH, CYCLE
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
@@ -76,9 +76,9 @@ def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names
     """Compute the added columns of the start, or of a step from `passing_on`.  names: of the query's own columns."""
     given = [column(each.engine_name, each.type, nullable=True) for at, each in enumerate(bound.columns)]
     own, before = given[: len(names)], dict(zip(_added_names(cte), given[len(names) :]))
-    values = list(own)
+    values: list[Scalar] = list(own)
     for clause in clauses_of(cte):
-        keys = [copy_of(own[names.index(name.name)]) for name in clause.this.expressions]
+        keys = [own[names.index(name.name)] for name in clause.this.expressions]
         last = before.get((clause.args.get("using") or clause.expression).name)
         if clause.args["kind"] == BREADTH:
             depth = constant(0, BIGINT) if last is None else make_call("+", [field_of(last, 0), constant(1, BIGINT)], None)
@@ -87,18 +87,18 @@ def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names
             continue
         row = make_row(keys)
         if clause.args["kind"] == CYCLE:
-            values.append(_cycle_mark(state, clause, refuse_equality(copy_of(row)), last))
-        values.append(make_call("ARRAY", [row], None) if last is None else make_call("array_append", [copy_of(last), row], None))
+            values.append(_cycle_mark(state, clause, refuse_equality(row), last))
+        values.append(make_call("ARRAY", [row], None) if last is None else make_call("array_append", [last, row], None))
     columns = [
-        RelationColumn(name=name, engine_name=state.engine_name(), type=type_of(value), ordinal=at)
+        RelationColumn(name=name, engine_name=state.engine_name(), type=value.type, ordinal=at)
         for at, (name, value) in enumerate(zip([*names, *_added_names(cte)], values))
     ]
     return state.selecting(columns, values, bound.tree)
 
 
-def _cycle_mark(state: QueryState, clause: exp.Expr, row: exp.Expr, path: exp.Expr | None) -> exp.Expr:
+def _cycle_mark(state: QueryState, clause: exp.Expr, row: Scalar, path: Scalar | None) -> Scalar:
     constants = [state.scalar(clause.args[name], QueryScope((), ()), Clause.VALUES) for name in ("to", "default")]
     (to, default), type_ = unify(constants, "CYCLE")
     if path is None:
         return refuse_equality(default)
-    return case_of([(make_call("=ANY", [row, copy_of(path)], None), to)], default, type_)
+    return case_of([(make_call("=ANY", [row, path], None), to)], default, type_)

@@ -15,10 +15,9 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, column, conjunction, conjuncts_of, constant, declared_type, is_constant, nullable_of, type_of
-from dsdb.sql.bind.queries.expansion import Expansions, has_set_calls, with_expansions
+from dsdb.sql.bind.queries.expansion import Expansions, with_expansions
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
-from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
+from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
@@ -26,24 +25,32 @@ from dsdb.sql.bind.queries.row_locks import bind_locks, lock_words
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.windows import inline_windows
-from dsdb.sql.bind.reductions import reduction_of
-from dsdb.sql.bind.relational import GroupElement, GroupingKind, GroupingList, Item, Output, Select, SubQuery, filler, group_keys, own_nodes
-from dsdb.sql.bind.rewriting import column_names, has_unseen_spellings, has_volatile, has_window, sorted_by
-from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import equality_key, make_call
 from dsdb.sql.bind.scalars.pattern_order import has_other_order, in_asked_order
 from dsdb.sql.bind.scalars.records import without_stars
-from dsdb.sql.errors import (
-    AmbiguousColumnError,
-    FeatureNotSupportedError,
-    InvalidColumnReferenceError,
-    SqlSyntaxError,
+from dsdb.sql.errors import AmbiguousColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
+from dsdb.sql.ir.properties import group_aggregates, has_set_calls, has_unseen_spellings, has_volatile, is_same, window_calls
+from dsdb.sql.ir.relational import GroupElement, GroupingKind, GroupingList, Item, Output, Select, SubQuery, filler, group_keys, own_nodes
+from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.ir.scalars import (
+    ColumnRef,
+    Comparator,
+    Scalar,
+    SortKey,
+    case_of,
+    column,
+    conjunction,
+    conjuncts_of,
+    constant,
+    is_constant,
+    reduction_of,
+    sorted_values,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of, find
+from dsdb.sql.parse.trees import find
 from dsdb.sql.rows.result_columns import Origin
 from dsdb.sql.types.sql_type import INT
 
@@ -64,7 +71,7 @@ class _Item(msgspec.Struct, kw_only=True):
     """An element of the SELECT list: the unbound expression (None for `*`), the bound expression, and the output column."""
 
     raw: exp.Expr | None
-    bound: exp.Expr
+    bound: Scalar
     column: RelationColumn
 
 
@@ -87,9 +94,9 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     having = select.args.get("having")
     having_bound = state.condition(having.this, scope, Clause.HAVING) if having else None
     body = Select((), item.tree, item.joins, where=conjunction(conditions))
-    expressions = [found.bound for found in items] + [order.this for order in orders] + distinct_on
+    expressions = [found.bound for found in items] + sorted_values(orders) + distinct_on
     expressions += [having_bound] if having_bound is not None else []
-    is_grouped = select.args.get("group") or having_bound is not None or scope.aggregates or any(map(contains_aggregate, expressions))
+    is_grouped = select.args.get("group") or having_bound is not None or scope.aggregates or group_aggregates(*expressions)
     if is_grouped:
         grouping = _grouping(state, select, scope, items)
         if grouping.computed:
@@ -97,14 +104,13 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         grouper = Grouper(grouping, scope, [source for source in state.sources if source.positions.keys() <= scope.engine_names])
         for found in items:
             found.bound = grouper.rewrite(found.bound)
-        for order in orders:
-            order.set("this", grouper.rewrite(order.this) if not _is_output(order.this, items) else order.this)
+        orders = [key if _is_output(key.value, items) else key.of(grouper.rewrite(key.value)) for key in orders]
         distinct_on = [part if _is_output(part, items) else grouper.rewrite(part) for part in distinct_on]
         having_bound = having_bound and grouper.rewrite(having_bound)
         scope.aggregates = {name: grouper.rewrite_aggregate(aggregate) for name, aggregate in scope.aggregates.items()}
         body = replace(body, group=tuple(grouping.elements), having=having_bound)
     body = _with_outputs(state, body, select, items, orders, distinct_on)
-    has_sets = has_set_calls([*body.values, *orders, *distinct_on])
+    has_sets = has_set_calls([*body.values, *sorted_values(orders), *distinct_on])
     if scope.aggregates or (is_grouped and (has_sets or _has_reduction(body) or _may_pass_spellings(body))):
         body = lift_above_groups(body, scope, state.engine_name, state.query_name())
     if has_sets:
@@ -114,7 +120,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     body = with_limits(state, body, select, environment)
     if select.args.get("locks"):
         body = bind_locks(state, select, body, scope)
-    passes = not (has_sets or is_grouped or body.is_distinct or body.counts or has_window(body.results))
+    passes = not (has_sets or is_grouped or body.is_distinct or body.counts or window_calls(*body.results))
     filterable = [_passed(source, items) for source in item.filterable] if passes else []
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
 
@@ -126,7 +132,7 @@ def _has_reduction(body: Select) -> bool:
 
 def _may_pass_spellings(body: Select) -> bool:
     """Tell whether a sub-query uses a key of GROUP BY for which the engine needs a further column (`engine_rewrites.outer_spellings`)."""
-    names = {key.name for key in group_keys(body.group) if has_unseen_spellings(type_of(key))}
+    names = column_names([key for key in group_keys(body.group) if has_unseen_spellings(key.type)])
     return bool(names) and not names.isdisjoint(column_names(node for node in own_nodes(*body.results) if isinstance(node, SubQuery)))
 
 
@@ -137,7 +143,7 @@ def _passed(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
         {
             found.column.engine_name: found.bound.name
             for found in items
-            if isinstance(found.bound, exp.Column) and found.bound.name in source.positions
+            if isinstance(found.bound, ColumnRef) and found.bound.name in source.positions
         },
     )
 
@@ -158,7 +164,7 @@ def _with_keys(state: QueryState, grouping: Grouping, rows: Select) -> Item:
     return state.derived(rows.with_more(computed))
 
 
-def bind_outputs(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clause: Clause) -> list[tuple[RelationColumn, exp.Expr]]:
+def bind_outputs(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clause: Clause) -> list[tuple[RelationColumn, Scalar]]:
     """Bind a list like that of SELECT.  Return each output column with its value."""
     return [(item.column, item.bound) for item in _items(state, nodes, scope, clause)]
 
@@ -176,15 +182,13 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
                 items.append(_item(state, None, node, found.name, found.origin))
             continue
         bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, clause)
-        origin = origins.get(bound.name) if isinstance(bound, exp.Column) else None
-        items.append(_item(state, raw, bound, output_name(raw, type_of(bound).name), origin))
+        origin = origins.get(bound.name) if isinstance(bound, ColumnRef) else None
+        items.append(_item(state, raw, bound, output_name(raw, bound.type.name), origin))
     return items
 
 
-def _item(state: QueryState, raw: exp.Expr | None, bound: exp.Expr, name: str, origin: Origin | None) -> _Item:
-    output = RelationColumn(
-        name=name, engine_name=state.engine_name(), type=declared_type(bound), nullable=nullable_of(bound), origin=origin
-    )
+def _item(state: QueryState, raw: exp.Expr | None, bound: Scalar, name: str, origin: Origin | None) -> _Item:
+    output = RelationColumn(name=name, engine_name=state.engine_name(), type=bound.declared_type, nullable=bound.is_nullable, origin=origin)
     return _Item(raw=raw, bound=bound, column=output)
 
 
@@ -226,11 +230,11 @@ def _named_output(raw: exp.Expr, items: Sequence[_Item], clause: Clause) -> _Ite
     return found[0] if found else None
 
 
-def _orders(state: QueryState, select: exp.Select, scope: QueryScope, items: Sequence[_Item]) -> list[exp.Ordered]:
+def _orders(state: QueryState, select: exp.Select, scope: QueryScope, items: Sequence[_Item]) -> list[SortKey]:
     order = select.args.get("order")
     if order is None:
         return []
-    bound: list[exp.Ordered] = []
+    bound: list[SortKey] = []
     for element in order.expressions:
         if isinstance(element.this, exp.Tuple) and not element.args.get("using"):
             # Rows compare column by column.  Numbers and names of output columns do not count within them.
@@ -243,55 +247,55 @@ def _orders(state: QueryState, select: exp.Select, scope: QueryScope, items: Seq
     return bound
 
 
-def _asked_key(element: exp.Expr, node: exp.Expr, items: Sequence[_Item]) -> exp.Expr:
+def _asked_key(element: exp.Expr, node: Scalar, items: Sequence[_Item]) -> Scalar:
     """Return a key in the order that USING asks for.  An output keeps its collation, so then the key is a value of its own."""
     if has_other_order(element, node):
         node = next((each.bound for each in items if _is_output(node, [each])), node)
     return in_asked_order(element, node)
 
 
-def _output(item: _Item) -> exp.Expr:
+def _output(item: _Item) -> Scalar:
     found = item.column
     return column(found.engine_name, found.type, nullable=found.nullable)
 
 
-def _matched(node: exp.Expr, items: Sequence[_Item]) -> exp.Expr:
+def _matched(node: Scalar, items: Sequence[_Item]) -> Scalar:
     """Return the output column that has the same expression, or the expression itself."""
     item = next((item for item in items if is_same(item.bound, node)), None)
     return _output(item) if item is not None else node
 
 
-def _is_output(node: exp.Expr, items: Sequence[_Item]) -> bool:
-    return isinstance(node, exp.Column) and any(item.column.engine_name == node.name for item in items)
+def _is_output(node: Scalar, items: Sequence[_Item]) -> bool:
+    return isinstance(node, ColumnRef) and any(item.column.engine_name == node.name for item in items)
 
 
 def _distinct_on(
-    state: QueryState, select: exp.Select, scope: QueryScope, items: Sequence[_Item], orders: Sequence[exp.Ordered]
-) -> list[exp.Expr]:
+    state: QueryState, select: exp.Select, scope: QueryScope, items: Sequence[_Item], orders: Sequence[SortKey]
+) -> list[Scalar]:
     distinct = select.args.get("distinct")
     if distinct is None:
         return []
     if distinct.args.get("on") is None:
         for order in orders:
-            if not _is_output(order.this, items) and not is_constant(order.this):
+            if not _is_output(order.value, items) and not is_constant(order.value):
                 raise InvalidColumnReferenceError("for SELECT DISTINCT, ORDER BY expressions must appear in select list")
         return []
     on = distinct.args["on"]
-    nodes: list[exp.Expr] = []
+    nodes: list[Scalar] = []
     for raw in on.expressions if isinstance(on, exp.Tuple) else [on.this if isinstance(on, exp.Paren) else on]:
         item = _reference(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
         nodes.append(_output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.SELECT), items))
     for element in [each for each in (select.args["order"].expressions if orders else ()) if each.args.get("using")]:
-        asked = [_asked_key(element, node, items) if type_of(node).is_text else node for node in nodes]
-        nodes = [key if _is_among(key, [order.this for order in orders]) else node for key, node in zip(asked, nodes)]
+        asked = [_asked_key(element, node, items) if node.type.is_text else node for node in nodes]
+        nodes = [key if _is_among(key, sorted_values(orders)) else node for key, node in zip(asked, nodes)]
     for index, order in enumerate(orders):
-        before = [earlier.this for earlier in orders[:index]]
-        if not _is_among(order.this, nodes) and not all(_is_among(node, before) for node in nodes):
+        before = sorted_values(orders[:index])
+        if not _is_among(order.value, nodes) and not all(_is_among(node, before) for node in nodes):
             raise InvalidColumnReferenceError("SELECT DISTINCT ON expressions must match initial ORDER BY expressions")
     return nodes
 
 
-def _is_among(node: exp.Expr, others: Sequence[exp.Expr]) -> bool:
+def _is_among(node: Scalar, others: Sequence[Scalar]) -> bool:
     return any(is_same(node, other) for other in others)
 
 
@@ -315,7 +319,7 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
         if item is None and find(raw, exp.Query):
             # Each binding of a sub-query gives it other engine names, so only the unbound expressions can be equal.
             item = next((each for each in items if each.raw is not None and each.raw.unalias().unnest() == raw.unnest()), None)
-        if item is not None and contains_aggregate(item.bound):
+        if item is not None and group_aggregates(item.bound):
             state.scalar(item.raw.this if isinstance(item.raw, exp.Alias) else item.raw or raw, scope, Clause.GROUP_BY)
         bound = item.bound if item is not None else state.scalar(raw, scope, Clause.GROUP_BY)
         key = grouping.key_of(refuse_equality(bound)) or _add_key(state, grouping, bound)
@@ -323,9 +327,9 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
         if item is not None and owners.setdefault(key.column.name, item) is not item and not grouping.is_plain:
             # Two outputs with one expression are two keys: a grouping set can have one without the other.
             key = _add_key(state, grouping, bound, is_computed=True)
-            item.bound, owners[key.column.name] = copy_of(key.representative or key.column), item
+            item.bound, owners[key.column.name] = key.representative or key.column, item
             grouping.keys.append(GroupKey(key.column, key.column))
-        return copy_of(key.column)
+        return key.column
 
     grouping.elements = [element(raw) for raw in group.expressions]
     if group.args.get("all") is False and not grouping.is_plain:
@@ -333,30 +337,30 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
     return grouping
 
 
-def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_computed: bool = False) -> GroupKey:
-    has_spellings = not type_of(bound).has_plain_equality
-    if isinstance(bound, exp.Column) and not has_spellings and not is_computed:
-        key = GroupKey(copy_of(bound), copy_of(bound))
+def _add_key(state: QueryState, grouping: Grouping, bound: Scalar, *, is_computed: bool = False) -> GroupKey:
+    has_spellings = not bound.type.has_plain_equality
+    if isinstance(bound, ColumnRef) and not has_spellings and not is_computed:
+        key = GroupKey(bound, bound)
     else:
         spelled = bound
         if has_spellings and has_volatile(bound) and not has_set_calls([bound]):
-            spelled = grouped_column(state.engine_name(), bound)
-            grouping.volatile.append(Output(spelled.name, copy_of(bound)))
-        value = equality_key(copy_of(spelled)) if has_spellings else copy_of(bound)
+            spelled = grouped_column(name := state.engine_name(), bound)
+            grouping.volatile.append(Output(name, bound))
+        value = equality_key(spelled) if has_spellings else bound
         grouped = grouped_column(state.engine_name(), value)
-        key = GroupKey(copy_of(bound), grouped, _representative(spelled, grouped, grouping) if has_spellings else None)
+        key = GroupKey(bound, grouped, _representative(spelled, grouped, grouping) if has_spellings else None)
         grouping.computed.append(Output(key.column.name, value))
     grouping.keys.append(key)
     return key
 
 
-def _representative(bound: exp.Expr, key: exp.Expr, grouping: Grouping) -> exp.Expr:
+def _representative(bound: Scalar, key: Scalar, grouping: Grouping) -> Scalar:
     """Return one of the equal values of a group, or NULL in a grouping set without the key."""
-    value = make_call("any_value", [copy_of(bound)], None)
+    value = make_call("any_value", [bound], None)
     if grouping.is_plain:
         return value
-    is_grouped = compare(exp.EQ, make_call("grouping", [copy_of(key)], None), constant(0, INT))
-    return case_of([(is_grouped, value)], constant(None, type_of(value)), type_of(value))
+    is_grouped = compare(Comparator.EQ, make_call("grouping", [key], None), constant(0, INT))
+    return case_of([(is_grouped, value)], constant(None, value.type), value.type)
 
 
 def _with_outputs(
@@ -364,35 +368,35 @@ def _with_outputs(
     body: Select,
     select: exp.Select,
     items: Sequence[_Item],
-    orders: Sequence[exp.Expr],
-    distinct_on: Sequence[exp.Expr],
+    orders: Sequence[SortKey],
+    distinct_on: Sequence[Scalar],
 ) -> Select:
     distinct = select.args.get("distinct")
     if database_order() is not None:
         distinct_on = [_sort_key(key, items) for key in distinct_on]
-        orders = [sorted_by(order, _sort_key(order.this, items)) for order in orders]
+        orders = [order.of(_sort_key(order.value, items)) for order in orders]
     # PostgreSQL always sorts for DISTINCT ON, and applications count on that order.
     is_implied = not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
-    implied = [ordered(key, refuse_equality(copy_of(key))) for key in distinct_on] if is_implied else []
+    implied = [ordered(None, refuse_equality(key)) for key in distinct_on] if is_implied else []
     for item in items if distinct is not None and not distinct_on else ():
         refuse_equality(item.bound)
     if distinct is not None and not distinct_on and not all(item.column.type.has_plain_equality for item in items):
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
-        distinct_on = [_output(item) if has_volatile(item.bound) else copy_of(item.bound) for item in items]
+        distinct_on = [_output(item) if has_volatile(item.bound) else item.bound for item in items]
     if distinct is not None and not items:
         raise SqlSyntaxError("SELECT DISTINCT must have at least one column", position=position_of(select))
     outputs = tuple([Output(item.column.engine_name, item.bound) for item in items]) or filler(state.engine_name())
     # A constant does not affect the order, and the engine would take a number for a column's position.
-    kept = tuple([order for order in orders or implied if not is_constant(order.this)])
+    kept = tuple([order for order in orders or implied if not is_constant(order.value)])
     return replace(body, outputs=outputs, is_distinct=distinct is not None, distinct_on=tuple(distinct_on), order=kept)
 
 
-def _sort_key(key: exp.Expr, items: Sequence[_Item]) -> exp.Expr:
+def _sort_key(key: Scalar, items: Sequence[_Item]) -> Scalar:
     """Return a key with the database's order.  An output gets that order itself, so that the key stays its bare name."""
     item = next((item for item in items if _is_output(key, [item])), None)
-    if item is None or type_of(key).named_collation is not None:
+    if item is None or key.type.named_collation is not None:
         return sorted_value(key)
     if (value := sorted_value(item.bound)) is not item.bound:
-        declared = item.column.declared and item.column.declared.with_collation(type_of(value).item_collation)
-        item.bound, item.column = value, msgspec.structs.replace(item.column, type=type_of(value), declared=declared)
+        declared = item.column.declared and item.column.declared.with_collation(value.type.item_collation)
+        item.bound, item.column = value, msgspec.structs.replace(item.column, type=value.type, declared=declared)
     return _output(item)

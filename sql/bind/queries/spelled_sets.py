@@ -17,14 +17,13 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjunction, constant, mark, type_of
 from dsdb.sql.bind.queries.barriers import barrier
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import QueryState
-from dsdb.sql.bind.relational import Compound, Output, Query, Select, SetOperator
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.relational import Compound, Output, Query, Select, SetOperator
+from dsdb.sql.ir.scalars import ColumnRef, Comparator, Over, Scalar, as_aggregate, column, conjunction, constant
 from dsdb.sql.types.sql_type import INT
 
 
@@ -33,24 +32,24 @@ def spelled_set_operation(state: QueryState, node: exp.SetOperation, left: Bound
     ours, (*values, side) = _selected(state, [*left.values(), constant(0, INT)], left.tree)
     theirs, _ = _selected(state, [*right.values(), constant(1, INT)], right.tree)
     both = Compound(SetOperator.UNION, ours, theirs, is_distinct=False)
-    windows = [_over(make_call("row_number", [], None), [*values, side]), _over(make_call("sum", [copy_of(side)], None), values)]
+    windows = [_over(make_call("row_number", [], None), [*values, side]), _over(make_call("sum", [side], None), values)]
     numbered, (*values, side, place, others) = _selected(state, [*values, side, *windows], both)
-    is_kept = exp.LTE if isinstance(node, exp.Intersect) else exp.GT
-    conditions = [compare(exp.EQ, side, constant(0, INT)), compare(is_kept, copy_of(place), others)]
+    is_kept = Comparator.LE if isinstance(node, exp.Intersect) else Comparator.GT
+    conditions = [compare(Comparator.EQ, side, constant(0, INT)), compare(is_kept, place, others)]
     if node.args.get("distinct"):
-        conditions.append(compare(exp.EQ, place, constant(1, INT)))
+        conditions.append(compare(Comparator.EQ, place, constant(1, INT)))
     tree, outputs = _selected(state, values, numbered)
     pairs = zip(left.columns, outputs)
     columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True, origin=None) for found, output in pairs]
     return BoundQuery(tree=replace(tree, where=conjunction(conditions), limit=barrier()), columns=tuple(columns))
 
 
-def _selected(state: QueryState, values: Sequence[exp.Expr], source: Query) -> tuple[Select, list[exp.Expr]]:
+def _selected(state: QueryState, values: Sequence[Scalar], source: Query) -> tuple[Select, list[ColumnRef]]:
     """Return a SELECT of some values from a query, and the columns that refer to its outputs."""
     names = [state.engine_name() for _ in values]
     tree = Select(tuple(map(Output, names, values)), state.derived(source))
-    return tree, [column(name, type_of(value), nullable=True) for name, value in zip(names, values)]
+    return tree, [column(name, value.type, nullable=True) for name, value in zip(names, values)]
 
 
-def _over(call: exp.Expr, partition: Sequence[exp.Expr]) -> exp.Expr:
-    return mark(exp.Window(this=call, partition_by=[copy_of(key) for key in partition]), type_of(call))
+def _over(call: Scalar, partition: Sequence[Scalar]) -> Scalar:
+    return as_aggregate(call).with_over(Over(tuple(partition)))

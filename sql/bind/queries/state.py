@@ -14,17 +14,12 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import balanced, call_of, conjunction, conjuncts_of, mark, routine_of, type_of
-from dsdb.sql.bind.facts import IS_IN_POLICY
 from dsdb.sql.bind.queries.computed_values import with_computed_values
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn, outputs_for, policy_scope
-from dsdb.sql.bind.reductions import with_reducing_nodes
-from dsdb.sql.bind.relational import Derived, Query, Select, SubQuery, SubQueryKind, filler, own_nodes
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
-from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.system_columns import with_key_conditions
@@ -38,8 +33,11 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.functions.row_ids import ROW_ID
+from dsdb.sql.ir.properties import group_aggregates
+from dsdb.sql.ir.relational import Derived, Query, Select, SubQuery, SubQueryKind, filler, own_nodes, sub_query
+from dsdb.sql.ir.scalars import And, Call, Scalar, coalesce_of, conjunction, conjuncts_of, connected
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of, find_all, walk
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.rows.client_tables import given_descriptor, transition_key
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
@@ -143,7 +141,7 @@ class QueryState:
         """Whether the query is only stored, so that a materialised view in it needs no rows."""
         self.is_body = False
         """Whether that is a statement of a routine, which may lock rows."""
-        self.computed: list[exp.Expr] | None = None
+        self.computed: list[Scalar] | None = None
         """The values that are computed before the plan runs (`computed_values`); None if nobody would compute them."""
         self.cell_nodes = 0
         """The nodes that cells of long VALUES were bound to, which count as tokens."""
@@ -176,7 +174,7 @@ class QueryState:
         """Return a query as an item of FROM."""
         return Derived(query, self.query_name())
 
-    def selecting(self, columns: Sequence[RelationColumn], values: Sequence[exp.Expr], query: Query) -> BoundQuery:
+    def selecting(self, columns: Sequence[RelationColumn], values: Sequence[Scalar], query: Query) -> BoundQuery:
         """Return a query that computes the values of some columns from the rows of another."""
         return BoundQuery(tree=Select(outputs_for(columns, values), self.derived(query)), columns=tuple(columns))
 
@@ -216,7 +214,7 @@ class QueryState:
             return CATALOG_TABLES[node.name]
         return found or self.names.table(parts, position=position_of(node))
 
-    def row_policy(self, source: BaseSource, commands: Sequence[str], *, of_new_rows: bool = False) -> exp.Expr | None:
+    def row_policy(self, source: BaseSource, commands: Sequence[str], *, of_new_rows: bool = False) -> Scalar | None:
         """Bind the condition of a table's policies for some commands, if they concern its reader.
 
         of_new_rows: the condition on rows that the statement writes.  Raises InsufficientPrivilegeError, InvalidObjectDefinitionError.
@@ -238,16 +236,12 @@ class QueryState:
         scope = policy_scope(Relation(alias=table.name, columns=columns))
         outside, self.row_access = self.row_access, source.access
         self.policy_tables.append(table.table_id)
-        known = len(self.computed or ())
         bound = conjunction([self.condition(tree, scope, Clause.POLICY) for tree in trees])
-        for part in filter(None, [bound, *(self.computed or ())[known:]]) if self.context.called else ():
-            for call in filter(routine_of, with_reducing_nodes(walk(part))):
-                IS_IN_POLICY.put(call)
         self.policy_tables.pop()
         self.row_access = outside
         return bound
 
-    def scalar(self, expr: exp.Expr, scope: QueryScope, clause: Clause, *, expected: SqlType | None = None) -> exp.Expr:
+    def scalar(self, expr: exp.Expr, scope: QueryScope, clause: Clause, *, expected: SqlType | None = None) -> Scalar:
         """Bind a scalar expression of a clause."""
         allows_aggregates, before = clause in _WITH_AGGREGATES, scope.clause_without_aggregates
         # In a sub-query each clause can have aggregates of an outer query, which only the bound arguments show.
@@ -257,6 +251,7 @@ class QueryState:
             allow_windows=clause in _WITH_WINDOWS,
             bind_subquery=self._bind_subquery,
         )
+        context.is_in_policy = bool(self.policy_tables)
         scope.clause_without_aggregates = None if allows_aggregates else clause.value
         try:
             bound = bind_scalar(expand_rows(expr, is_filter=clause in _FILTERS), scope, context, expected=expected)
@@ -269,45 +264,41 @@ class QueryState:
         assert isinstance(scope, QueryScope), "scalars of a query are bound in its scope"
         environment = Environment(parent=scope, ctes=scope.ctes)
         if isinstance(node, exp.Exists):
-            return SubQuery.of(SubQueryKind.EXISTS, _without_outputs(self.bind_query(node.this, environment).tree), BOOL)
+            return sub_query(SubQueryKind.EXISTS, _without_outputs(self.bind_query(node.this, environment).tree), BOOL)
         bound = self.bind_query(node, environment)
         if len(bound.columns) != 1:
             raise SqlSyntaxError("subquery must return only one column", position=position_of(node))
-        return SubQuery.of(SubQueryKind.VALUE, bound.tree, bound.columns[0].type)
+        return sub_query(SubQueryKind.VALUE, bound.tree, bound.columns[0].type)
 
-    def condition(self, expr: exp.Expr, scope: QueryScope, clause: Clause) -> exp.Expr:
+    def condition(self, expr: exp.Expr, scope: QueryScope, clause: Clause) -> Scalar:
         """Bind a condition.  Raises DatatypeMismatchError if it is not a BOOL."""
         bound = coerce_condition(self.scalar(expr, scope, clause), clause.value)
-        if clause in _FILTERS and any(call_of(node) == ROW_ID for node in own_nodes(bound)):
-            bound = balanced(exp.And, [each for part in conjuncts_of(bound) for each in with_key_conditions(copy_of(part))])
+        if clause in _FILTERS and ROW_ID in [node.overload.key for node in own_nodes(bound) if isinstance(node, Call)]:
+            bound = connected(And, [each for part in conjuncts_of(bound) for each in with_key_conditions(part)])
         is_on_tables = clause is Clause.POLICY or (clause in (Clause.WHERE, Clause.JOIN) and self.sources)
         if self.context.called and self.computed is not None and is_on_tables:
             return with_computed_values(bound, self.computed, is_policy=clause is Clause.POLICY)
         return bound
 
-    def type_of(self, node: exp.Expr) -> SqlType:
-        """Return a bound node's type."""
-        return type_of(node)
-
-    def equality(self, left: RelationColumn, right: RelationColumn) -> exp.Expr:
+    def equality(self, left: RelationColumn, right: RelationColumn) -> Scalar:
         """Bind `left = right` for a column of USING.  Raises DatatypeMismatchError if the types cannot be compared."""
         common_type([left.type, right.type], "JOIN/USING")
         return self.scalar(exp.EQ(this=_column("l"), expression=_column("r")), _pair_scope(left, right), Clause.JOIN)
 
-    def merge_using_columns(self, left: RelationColumn, right: RelationColumn, side: str) -> exp.Expr:
+    def merge_using_columns(self, left: RelationColumn, right: RelationColumn, side: str) -> Scalar:
         """Bind the column that USING makes of two, in their common type.  side: "", "LEFT", "RIGHT" or "FULL", the kind of join."""
         scope = _pair_scope(left, right)
         nodes, _ = unify([self.scalar(_column(name), scope, Clause.JOIN) for name in "lr"], "JOIN/USING")
         if side != "FULL":
             return nodes[1] if side == "RIGHT" else nodes[0]
-        return mark(exp.Coalesce(this=nodes[0], expressions=nodes[1:]), type_of(nodes[0]))
+        return coalesce_of(nodes, nodes[0].type).with_type(nodes[0].type)
 
 
 def _without_outputs(tree: Query) -> Query:
     """Replace the SELECT list inside EXISTS by a constant, so that its columns are not read."""
     if not isinstance(tree, Select) or tree.group or tree.having or tree.is_distinct or tree.order or tree.ctes:
         return tree
-    is_needed = tree.first is None or tree.is_star or any(map(contains_aggregate, tree.values))
+    is_needed = tree.first is None or tree.is_star or group_aggregates(*tree.values)
     return tree if is_needed else replace(tree, outputs=filler(tree.outputs[0].name))
 
 

@@ -14,12 +14,10 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, constant, mark, type_of
 from dsdb.sql.bind.queries.expansion import Expansions
 from dsdb.sql.bind.queries.inlined_functions import inlined_query
 from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope, Relation, RelationColumn, function_relation, outputs_for
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.relational import Select
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.calls import is_built_in
 from dsdb.sql.bind.scalars.coerce import coerce
@@ -36,6 +34,8 @@ from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES, PG_CATALOG
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.relational import Select
+from dsdb.sql.ir.scalars import Comparator, Scalar, case_of, column, constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BIGINT, INT, RECORD, UNKNOWN, SqlType, row_of
@@ -77,7 +77,7 @@ class _ArgumentBinder(Binder):
         self.state = state
         self.query_scope = scope
 
-    def bind(self, node: exp.Expr) -> exp.Expr:
+    def bind(self, node: exp.Expr) -> Scalar:
         return self.state.scalar(node, self.query_scope, Clause.FUNCTION)
 
 
@@ -153,24 +153,24 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
         found = _Function(name, set_columns(name, arguments, binder.bind, position_of(function)), is_set=True)
     else:
         found = _Function(name, [("", binder.bind(function))], is_set=False)
-    if any(type_of(value).is_row for _, value in found.values):
+    if any(value.type.is_row for _, value in found.values):
         return _with_fields(found, node, binder.state)
-    if type_of(found.values[0][1]) == UNKNOWN:
+    if found.values[0][1].type == UNKNOWN:
         raise FeatureNotSupportedError(f"this use of function {name} in FROM is not supported", position=position_of(node))
     if _definitions(node):
         raise _needless_definitions(node, "a function with OUT parameters" if len(found.values) > 1 else None)
     return found
 
 
-def _of_json(name: str, arguments: list[exp.Expr], node: exp.Expr, state: QueryState) -> _Function:
+def _of_json(name: str, arguments: list[Scalar], node: exp.Expr, state: QueryState) -> _Function:
     """Bind a call that makes rows of JSON, and has a list of their columns."""
     defined = row_of(*zip(*_defined_columns(state, node)))
     if name in _TO_RECORDS:
         arguments.insert(0, constant(None, defined))
-    elif arguments and type_of(arguments[0]).is_row and not type_of(arguments[0]).row_type_id:
+    elif arguments and arguments[0].type.is_row and not arguments[0].type.row_type_id:
         arguments[0] = coerce(arguments[0], defined, CastContext.ASSIGNMENT)
     found = populated(name, arguments, position_of(node))
-    is_set = type_of(found).is_array
+    is_set = found.type.is_array
     return _with_fields(_Function(name, SET_FUNCTIONS[UNNEST](UNNEST, [found], None) if is_set else [("", found)], is_set), node, state)
 
 
@@ -180,15 +180,15 @@ def _with_fields(function: _Function, node: exp.Expr, state: QueryState) -> _Fun
     if not function.is_set:
         # As the only item of an array, the row is computed once for all its fields.
         values = SET_FUNCTIONS[UNNEST](UNNEST, [make_call("ARRAY", [values[0][1]], None)], None)
-    type_ = type_of(values[0][1])
+    type_ = values[0][1].type
     if _definitions(node) and (type_.row_type_id or len(values) > 1):
         raise _needless_definitions(node, "a function returning a named composite type")
-    if _definitions(node) or any(type_of(value) == RECORD for _, value in values):
+    if _definitions(node) or any(value.type == RECORD for _, value in values):
         values = [("", coerce(values[0][1], row_of(*zip(*_defined_columns(state, node))), CastContext.ASSIGNMENT))]
     columns: Columns = []
     for name, value in values:
-        fields = type_of(value).fields
-        columns += [(name, value)] if fields is None else [(own, field_of(copy_of(value), at)) for at, own in enumerate(fields.names)]
+        fields = value.type.fields
+        columns += [(name, value)] if fields is None else [(own, field_of(value, at)) for at, own in enumerate(fields.names)]
     return _Function(function.name, columns, is_set=True, is_row=True, row_type=type_ if type_.row_type_id else None)
 
 
@@ -206,10 +206,10 @@ def _of_user(resolved: Resolved, node: exp.Expr, binder: _ArgumentBinder, *, is_
         return _Function("", [(names[0], bind_routine_call(resolved, binder, position_of(node)))], is_set=False)
     query = inlined_query(binder.state, resolved) if is_alone else None
     if query is not None:
-        values = [column(each.engine_name, each.type, nullable=True) for each in query.columns]
+        values: list[Scalar] = [column(each.engine_name, each.type, nullable=True) for each in query.columns]
     else:
-        value = call_node(resolved, position_of(node), is_set=True)
-        values = [value] if result.fields is None else [field_of(copy_of(value), at) for at in range(len(names))]
+        value = call_node(resolved, binder.context, position_of(node), is_set=True)
+        values = [value] if result.fields is None else [field_of(value, at) for at in range(len(names))]
     return _Function(
         "", list(zip(names, values)), is_set=True, is_row=result.is_row, row_type=result if result.row_type_id else None, query=query
     )
@@ -237,8 +237,8 @@ def _as_set(function: _Function, position: int | None) -> _Function:
         return function
     [(_, one)] = SET_FUNCTIONS["generate_series"]("generate_series", [constant(1, INT), constant(1, INT)], position)
     [(name, value)] = function.values
-    once = exp.Case(ifs=[exp.If(this=compare(exp.EQ, one, constant(1, INT)), true=value)], default=constant(None, type_of(value)))
-    return function._replace(values=[(name, mark(once, type_of(value)))], is_set=True)
+    once = case_of([(compare(Comparator.EQ, one, constant(1, INT)), value)], constant(None, value.type), value.type)
+    return function._replace(values=[(name, once)], is_set=True)
 
 
 def _columns(state: QueryState, values: Columns, names: Sequence[str], relation: str, position: int | None) -> tuple[RelationColumn, ...]:
@@ -247,11 +247,11 @@ def _columns(state: QueryState, values: Columns, names: Sequence[str], relation:
         message = f'table "{relation}" has {len(values)} columns available but {len(names)} columns specified'
         raise InvalidColumnReferenceError(message, position=position)
     names = [*names, *(own or relation for own, _ in values[len(names) :])]
-    types = [type_of(value) for _, value in values]
+    types = [value.type for _, value in values]
     return tuple([RelationColumn(name=name, engine_name=state.engine_name(), type=type_) for name, type_ in zip(names, types)])
 
 
-def _item(state: QueryState, relation: Relation, values: Sequence[exp.Expr]) -> FromItem:
+def _item(state: QueryState, relation: Relation, values: Sequence[Scalar]) -> FromItem:
     """Return the item of a function."""
     expansions = Expansions(state)
     outputs = outputs_for(relation.columns, map(expansions.without_calls, values))

@@ -15,10 +15,8 @@ from contextlib import contextmanager
 import msgspec
 
 from dsdb.sql.bind.queries.barriers import barrier
-from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
-from dsdb.sql.bind.relational import Output, Select
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import view_query
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -28,6 +26,8 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import StatementTooComplexError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.properties import is_harmless
+from dsdb.sql.ir.relational import Output, Select
 from dsdb.sql.types.sql_type import TIMESTAMP, TIMESTAMPTZ
 
 DEPTH_MAX = 32

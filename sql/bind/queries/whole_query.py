@@ -11,16 +11,12 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant, routine_of
-from dsdb.sql.bind.facts import IS_CHECKED, KEEPS_OIDS
+from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
-from dsdb.sql.bind.reductions import with_reducing_nodes
-from dsdb.sql.bind.relational import Modify, Query, Select
-from dsdb.sql.bind.rewriting import column_names, find_relations, nodes_in, with_children
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.code.routines import RoutineCall
@@ -28,8 +24,12 @@ from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.functions import OVERLOADS, Volatility
+from dsdb.sql.functions import Volatility
 from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
+from dsdb.sql.ir.properties import with_reducing_nodes
+from dsdb.sql.ir.relational import Modify, Query, Select
+from dsdb.sql.ir.rewriting import column_names, find_relations, nodes_in, with_children
+from dsdb.sql.ir.scalars import Call, Scalar, constant
 from dsdb.sql.rows.result_columns import Origin, ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, SqlType
 
@@ -66,13 +66,13 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     sources: tuple[BaseSource, ...]
     names: Mapping[str, UserName] = {}
     effects: Effects = Effects()
-    computed: tuple[exp.Expr, ...] = ()
+    computed: tuple[Scalar, ...] = ()
     """The values that it needs as further parameters (`computed_values`)."""
     domains: Mapping[int, SqlType] = {}
     """The types of those columns that have a domain, by position."""
 
     @property
-    def only_value(self) -> exp.Expr | None:
+    def only_value(self) -> Scalar | None:
         """The scalar of a query that is `SELECT expression`; None for any other."""
         tree = self.tree
         if not isinstance(tree, Select) or tree.first or tree.where or not tree.is_plain:
@@ -163,7 +163,7 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
 def _effects(state: QueryState, bound: BoundQuery) -> Effects:
     scalars = [*(state.computed or ()), *(each for source in state.sources for each in source.scalars())]
     nodes = with_reducing_nodes([*nodes_in(bound.tree), *(node for scalar in scalars for node in nodes_in(scalar))])
-    calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
+    calls = [node.overload for node in nodes if isinstance(node, Call)]
     built_in = [large_objects.ROUTINE] * any(call.name in LARGE_OBJECT_FUNCTIONS for call in calls)
     return Effects(
         reads=tuple([source.table for source in state.sources]),
@@ -172,9 +172,9 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         calls=frozenset(call.name for call in calls),
         calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
         has_volatile=Volatility.VOLATILE in [call.volatility for call in calls],
-        routines=(*filter(None, map(routine_of, nodes)), *built_in),
+        routines=(*[node.routine for node in nodes if isinstance(node, Call) and node.routine is not None], *built_in),
         has_routines=bool(state.context.called or built_in),
-        has_domains=any(IS_CHECKED.is_on(node) for node in nodes),
+        has_domains=True in [node.is_checked for node in nodes],
     )
 
 

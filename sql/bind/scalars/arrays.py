@@ -8,32 +8,31 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, constant, constant_of, is_constant, is_literal, overload_of, type_of
-from dsdb.sql.bind.facts import IS_EMPTY_ARRAY
 from dsdb.sql.bind.literal_parameters import of_literals, slot_of
-from dsdb.sql.bind.relational import SubQuery, SubQueryKind
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.relational import SubQueryKind, sub_query
+from dsdb.sql.ir.rewriting import first_position
+from dsdb.sql.ir.scalars import Call, Constant, Scalar, call_of, constant, constant_of, is_constant, is_literal
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.builtin.hstore import HSTORE
 from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, array_of
 from dsdb.storage.datum import INT32_MAX
-from dsdb.storage.encoding.array_header import listed
 
 
 @rule(exp.Array)
-def _bind_array(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_array(node: exp.Expr, binder: Binder) -> Scalar:
     position = position_of(node)
     if len(node.expressions) == 1 and isinstance(node.expressions[0], exp.Query | exp.Values):
         return _array_of_query(as_query(node.expressions[0]), binder)
     items = [binder.bind(item) for item in node.expressions]
     if not items:
-        return IS_EMPTY_ARRAY.put(constant((), array_of(TEXT)))
+        return Constant((), is_empty_array=True, type=array_of(TEXT), is_nullable=False)
     return array_of_items(items, position, lambda item: item)
 
 
@@ -42,30 +41,30 @@ def as_query(node: exp.Expr) -> exp.Expr:
     return exp.Select(expressions=[exp.Star()], from_=exp.From(this=copy_of(node))) if isinstance(node, exp.Values) else node
 
 
-def array_of_items(items: list[exp.Expr], position: int | None, convert: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:
+def array_of_items(items: list[Scalar], position: int | None, convert: Callable[[Scalar], Scalar]) -> Scalar:
     """Make an array of bound items.  convert: changes each of them before their common type is determined."""
     items = list(map(convert, items))
-    known = {type_of(item).is_array: type_of(item) for item in items if not is_unknown(item)}
+    known = {item.type.is_array: item.type for item in items if not is_unknown(item)}
     if len(known) > 1:
         raise DatatypeMismatchError(f"ARRAY types {' and '.join(map(str, known.values()))} cannot be matched", position=position)
     made = make_call("ARRAY_OF_ARRAYS" if True in known else "ARRAY", items, position)
-    make = overload_of(made).evaluate
+    make = made.overload.evaluate if isinstance(made, Call) else None
     assert make is not None, made
-    if (computed := of_literals(made.expressions, type_of(made), make)) is not None:
+    if (computed := of_literals(made.operands, made.type, make)) is not None:
         return computed
-    if sum(map(is_constant, made.expressions)) == len(items):  # pins all at once
-        return constant(make(*map(constant_of, made.expressions)), type_of(made), position=position)
+    if sum(map(is_constant, made.operands)) == len(items):  # pins all at once
+        return constant(make(*map(constant_of, made.operands)), made.type, position=position)
     return made
 
 
-def _array_of_query(query: exp.Expr, binder: Binder) -> exp.Expr:
+def _array_of_query(query: exp.Expr, binder: Binder) -> Scalar:
     bound = binder.bind_subquery(query)
-    kind = SubQueryKind.ARRAY_OF_ARRAYS if type_of(bound).is_array else SubQueryKind.ARRAY
-    return SubQuery.of(kind, bound.query, array_of(type_of(bound).element or type_of(bound)))
+    kind = SubQueryKind.ARRAY_OF_ARRAYS if bound.type.is_array else SubQueryKind.ARRAY
+    return sub_query(kind, bound.query, array_of(bound.type.element or bound.type))
 
 
 @rule(exp.Bracket)
-def _bind_bracket(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_bracket(node: exp.Expr, binder: Binder) -> Scalar:
     position, subscripts = position_of(node), list[exp.Expr]()
     while isinstance(node, exp.Bracket):
         subscripts.insert(0, node.expressions[0])
@@ -73,15 +72,15 @@ def _bind_bracket(node: exp.Expr, binder: Binder) -> exp.Expr:
     operand = binder.bind(node)
     while subscripts:
         # All subscripts of an array are its own, except for the keys of an item that is a document.
-        element = type_of(operand).element
+        element = operand.type.element
         keys = (at for at, each in enumerate(subscripts) if at and (element is None or (element.is_json and each.is_string)))
-        count = len(subscripts) if type_of(operand) == HSTORE else next(keys, len(subscripts))
+        count = len(subscripts) if operand.type == HSTORE else next(keys, len(subscripts))
         operand, subscripts = _subscripted(operand, subscripts[:count], binder, position), subscripts[count:]
     return operand
 
 
-def _subscripted(operand: exp.Expr, subscripts: Sequence[exp.Expr], binder: Binder, position: int | None) -> exp.Expr:
-    type_, is_slice = type_of(operand), any(isinstance(subscript, exp.Slice) for subscript in subscripts)
+def _subscripted(operand: Scalar, subscripts: Sequence[exp.Expr], binder: Binder, position: int | None) -> Scalar:
+    type_, is_slice = operand.type, any(isinstance(subscript, exp.Slice) for subscript in subscripts)
     if type_.is_json:
         return make_call("JSON_SUBSCRIPT", [operand, binder.bind(subscripts[0])], position)
     if type_ == HSTORE:
@@ -119,44 +118,26 @@ def slice_ends(subscript: exp.Expr) -> tuple[exp.Expr | None, exp.Expr | None]:
     return subscript.this, subscript.expression
 
 
-def _subscript(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _subscript(node: exp.Expr, binder: Binder) -> Scalar:
     return coerce(binder.bind(node), INT, CastContext.ASSIGNMENT)
 
 
-def items_of(array: exp.Expr) -> list[exp.Expr] | None:
+def items_of(array: Scalar) -> list[Scalar] | None:
     """Return the items of a bound array that is written out; None for others."""
-    element = type_of(array).element
+    element = array.type.element
     if is_literal(array) and element is not None:
         return slot_of(array).items_of(array, element)
     if is_constant(array):
         values = constant_of(array)
         return None if values is None or element is None else [constant(item, element) for item in values]  # type: ignore[union-attr]
-    return arguments_of(array) if call_of(array) == "ARRAY(any...)" else None
+    return list(array.operands) if call_of(array) == "ARRAY(any...)" else None
 
 
-def is_flat(node: exp.Expr) -> bool:
-    """Return whether a bound value is known to have no header in the engine: it is no array, or a flat one in all rows."""
-    if not type_of(node).is_array or type_of(node).name in VECTORS:
-        return True
-    if is_constant(node):
-        value = constant_of(node)
-        return value is None or (isinstance(value, tuple) and listed(value, True) is value)
-    if isinstance(node, exp.Cast | exp.Filter | exp.Window):
-        return type_of(node.this).is_array and is_flat(node.this)
-    if isinstance(node, SubQuery):
-        return node.kind is SubQueryKind.ARRAY
-    return call_of(node) is not None and node.name in _OF_ITEMS and not type_of(node.expressions[0]).is_array
-
-
-_OF_ITEMS = frozenset({"ARRAY", "array_agg", "string_to_array", "regexp_split_to_array", "regexp_match"})
-"""Functions that return a flat array, unless they take arrays."""
-
-
-def as_array(node: exp.Expr, item: exp.Expr) -> exp.Expr:
+def as_array(node: Scalar, item: Scalar) -> Scalar:
     """Give the right side of ANY or ALL a type, if it has none, from that of the left side.  Raises WrongObjectTypeError."""
     if is_unknown(node):
-        element = TEXT if is_unknown(item) else without_fixed_length(type_of(item))
+        element = TEXT if is_unknown(item) else without_fixed_length(item.type)
         return coerce(node, array_of(element.plain.with_collation(element.collation)))
-    if not type_of(node).is_array:
-        raise WrongObjectTypeError("op ANY/ALL (array) requires array on right side", position=position_of(node))
+    if not node.type.is_array:
+        raise WrongObjectTypeError("op ANY/ALL (array) requires array on right side", position=first_position(node))
     return node

@@ -13,15 +13,14 @@ from typing import Any, Protocol, TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import declared_type, parameter
-from dsdb.sql.bind.facts import TYPE
-from dsdb.sql.bind.relational import SubQuery
-from dsdb.sql.bind.scalars.coerce import PARAMETER_TYPES, ParameterTypes, coerce, coerce_condition
+from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
 from dsdb.sql.bind.stored.notes import sighting_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.ir.relational import SubQuery
+from dsdb.sql.ir.scalars import Parameter, ParameterTypes, Scalar, column_of, split_type
 from dsdb.sql.parse.dialect.nodes import SPELLING
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
@@ -43,7 +42,7 @@ class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
     type: SqlType
     nullable: bool
     meant_type: SqlType | None = None
-    """As the fact MEANT_TYPE."""
+    """As of a `Scalar`."""
 
 
 class WholeRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,7 +67,7 @@ class TableRow(msgspec.Struct, frozen=True, kw_only=True):
     key: Sequence[ScopeColumn]
     is_returned: bool
     action: ScopeColumn | None
-    operands: Sequence[exp.Expr] | None = None
+    operands: Sequence[Scalar] | None = None
     """As of `Relation`."""
 
 
@@ -126,6 +125,8 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
     is_fixed: bool = False
     """Whether the values are stored in an index or a generated column, so that no session's search path may decide them."""
+    is_in_policy: bool = False
+    """Whether the expression is part of a policy of row-level security."""
 
     def within(
         self, clause: str, *, allow_aggregates: bool = False, allow_windows: bool = False, bind_subquery: SubqueryBinder | None = None
@@ -143,10 +144,10 @@ class Binder:
     def __init__(self, scope: Scope, context: BindContext) -> None:
         self.scope = scope
         self.context = context
-        self._ahead: dict[int, tuple[exp.Expr, exp.Expr]] = {}
+        self._ahead: dict[int, tuple[exp.Expr, Scalar]] = {}
         """The nodes of `bind_ahead` with their results, by id."""
 
-    def bind(self, node: exp.Expr) -> exp.Expr:
+    def bind(self, node: exp.Expr) -> Scalar:
         """Bind a node and all nodes below it."""
         if self._ahead and id(node) in self._ahead:
             return self._ahead.pop(id(node))[1]
@@ -155,21 +156,21 @@ class Binder:
             raise FeatureNotSupportedError(f"the expression {_sql_excerpt(node)} is not supported", position=position_of(node))
         bound = (OVERLOADING[0](node, self) if SPELLING.is_on(node) else None) or rule(node, self)
         if (sighting := sighting_of(node)) is not None:
-            sighting.type = TYPE.get(bound) or sighting.type
-            sighting.declared = declared_type(bound) if TYPE.is_on(bound) else sighting.type
-            sighting.engine_name = bound.name if isinstance(bound, exp.Column) else ""
+            sighting.type = bound.type
+            sighting.declared = bound.declared_type
+            sighting.engine_name = column_of(bound) or ""
         return bound
 
-    def bind_ahead(self, node: exp.Expr) -> exp.Expr:
+    def bind_ahead(self, node: exp.Expr) -> Scalar:
         """Bind an operand to learn its type.  The next `bind` of it takes this result, so nested operators are not bound over and over."""
         self._ahead[id(node)] = (node, bound := self.bind(node))
         return bound
 
-    def bind_as(self, node: exp.Expr, type_: SqlType) -> exp.Expr:
+    def bind_as(self, node: exp.Expr, type_: SqlType) -> Scalar:
         """Bind a node and implicitly cast it."""
         return coerce(self.bind(node), type_)
 
-    def bind_condition(self, node: exp.Expr, clause: str) -> exp.Expr:
+    def bind_condition(self, node: exp.Expr, clause: str) -> Scalar:
         """Bind a node that must be a BOOL.  Raises DatatypeMismatchError."""
         return coerce_condition(self.bind(node), clause)
 
@@ -179,21 +180,22 @@ class Binder:
             raise FeatureNotSupportedError(f"cannot use a sub-query in {self.context.clause}", position=position_of(node))
         return self.context.bind_subquery(node, self.scope)
 
-    def statement_value(self, name: str) -> exp.Expr:
+    def statement_value(self, name: str) -> Scalar:
         """Return the parameter node of one of STATEMENT_VALUES, which are counted from the last one back."""
         index = [value[0] for value in STATEMENT_VALUES].index(name)
         return parameter_node(index + 1 - len(STATEMENT_VALUES), STATEMENT_VALUES[index][1], self.context.parameters)
 
 
-def parameter_node(number: int, type_: SqlType, parameters: ParameterTypes) -> exp.Expr:
+def parameter_node(number: int, type_: SqlType, parameters: ParameterTypes, *, is_variable: bool = False) -> Parameter:
     """Make a parameter node."""
-    return PARAMETER_TYPES.set(parameter(number, type_), parameters)
+    evaluated, declared = split_type(type_)
+    return Parameter(number, parameters, is_variable, type=evaluated, declared=declared)
 
 
-Rule: TypeAlias = Callable[[Any, Binder], exp.Expr]
+Rule: TypeAlias = Callable[[Any, Binder], Scalar]
 """Takes a node of one of its classes."""
 _RULES: dict[type[exp.Expr], Rule] = {}
-OVERLOADING: list[Callable[[exp.Expr, Binder], exp.Expr | None]] = []
+OVERLOADING: list[Callable[[exp.Expr, Binder], Scalar | None]] = []
 """The one function that comes before the rules of operators, and binds those that are a user's (`routines.operators`)."""
 
 

@@ -1,18 +1,14 @@
 """Rules that bind calls: functions, aggregates with DISTINCT, ORDER BY and FILTER, and window functions.
 
-FILTER and OVER remain nodes around the call, and have its type (`dsdb.sql.bind.call_clauses`).
+FILTER, OVER and WITHIN GROUP are nodes around a parsed call, and become clauses of the bound one.
 """
 
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, case_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
-from dsdb.sql.bind.call_clauses import bare_call, sort_keys_of
-from dsdb.sql.bind.facts import IS_DISTINCT, MEANT_TYPE, NAMED_OID
-from dsdb.sql.bind.relational import own_nodes
-from dsdb.sql.bind.rewriting import Tree, nodes_in
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
     cast,
@@ -25,11 +21,10 @@ from dsdb.sql.bind.scalars.coerce import (
     with_blanks,
     without_relabelling,
 )
-from dsdb.sql.bind.scalars.conditions import compare, negated, row_of
+from dsdb.sql.bind.scalars.conditions import compare, row_of
 from dsdb.sql.bind.scalars.database_order import before_ordering, sorted_value
 from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
 from dsdb.sql.bind.scalars.described_objects import OBJECT_CALLS
-from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.hstore_calls import constructed_hstore, populated_row
 from dsdb.sql.bind.scalars.hypothetical_rows import as_counts, is_hypothetical
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
@@ -74,17 +69,36 @@ from dsdb.sql.errors import (
     WindowingError,
     WrongObjectTypeError,
 )
-from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, is_aggregate_name, is_window_name
+from dsdb.sql.functions import BY_NAME, FunctionKind, is_aggregate_name, is_window_name
 from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.operator_functions import OPERATOR_FUNCTIONS
 from dsdb.sql.functions.times.general import FIELD_NAMES
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
+from dsdb.sql.ir.evaluate import is_fixed
+from dsdb.sql.ir.properties import is_group_aggregate, is_set_call, is_window_call
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.rewriting import Tree, find_nodes
+from dsdb.sql.ir.scalars import (
+    AggregateCall,
+    Call,
+    Comparator,
+    Over,
+    Scalar,
+    SortKey,
+    as_aggregate,
+    case_of,
+    coalesce_of,
+    column_of,
+    constant,
+    constant_of,
+    is_constant,
+    negated,
+)
 from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS, JsonCall
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.text.characters import ascii_lower, is_digits
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.builtin.timetz import TIMETZ
@@ -116,25 +130,13 @@ _SETTINGS = {
 _CLOCKS = {"current_timestamp": TIMESTAMPTZ, "localtimestamp": TIMESTAMP, "localtime": TIME, "current_time": TIMETZ}
 
 
-def is_aggregate(node: exp.Expr) -> bool:
-    """Return whether a bound node calls an aggregate function, with or without OVER."""
-    key = call_of(node)
-    return key is not None and OVERLOADS[key].kind is FunctionKind.AGGREGATE
-
-
-def contains_aggregate(node: exp.Expr) -> bool:
-    """Return whether a bound tree calls an aggregate without OVER.  Ignores sub-queries."""
-    return any(is_aggregate(child) and not is_windowed(child) for child in own_nodes(node))
-
-
-def catalog_calls(tree: Tree) -> list[exp.Expr]:
+def catalog_calls(tree: Tree) -> list[Call]:
     """Return the calls in a bound tree that read the catalogue for each row, as format_type() may.  Only the gateway can compute them."""
-    calls = [child for child in nodes_in(tree) if (key := call_of(child)) in OVERLOADS and OVERLOADS[key].reads_catalog]
-    return [call for call in calls if not is_fixed(call)]
+    return [call for call in find_nodes(tree, Call) if call.overload.reads_catalog and not is_fixed(call)]
 
 
 def is_windowed(node: exp.Expr) -> bool:
-    """Return whether a call has OVER.  Then its arguments are computed after grouping."""
+    """Return whether a parsed call has OVER."""
     node = _with_schema(node)
     while isinstance(node.parent, exp.Filter | exp.WithinGroup | exp.IgnoreNulls | exp.RespectNulls):
         node = node.parent
@@ -142,7 +144,7 @@ def is_windowed(node: exp.Expr) -> bool:
 
 
 @rule(exp.Anonymous, CatalogCall)
-def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
     name, position = node.name, position_of(node)
     if len(parts := dotted_name(node)) == 2 and (named := binder.context.find_type(parts)) is not None and named.ranges is not None:
         return _bind_as_cast(node, list(map(binder.bind, node.expressions)), named, binder)
@@ -154,7 +156,7 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
             check_set_place(node, binder)
         return bind_routine_call(found, binder, position)
     arguments = listed_arguments(node, found, binder)
-    if isinstance(arguments, exp.Expr):
+    if isinstance(arguments, Scalar):
         return arguments
     special = _SPECIAL.get(name)
     if special is not None:
@@ -167,9 +169,9 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
         if isinstance(argument, exp.Star):
             raise SqlSyntaxError(f"{name}(*) is not a call", position=position)
     bound = [binder.bind(argument) for argument in arguments]
-    if len(bound) == 1 and name not in BY_NAME and (place := place_of_field(type_of(bound[0]), name, position)) is not None:
+    if len(bound) == 1 and name not in BY_NAME and (place := place_of_field(bound[0].type, name, position)) is not None:
         return field_of(bound[0], place)
-    if name in ("round", "trunc") and len(bound) == 2 and type_of(bound[0]) == DOUBLE:
+    if name in ("round", "trunc") and len(bound) == 2 and bound[0].type == DOUBLE:
         # The variance of exact numbers is a DECIMAL in PostgreSQL, and programs round it.
         note_since(4)
         bound[0] = coerce(bound[0], NUMERIC, CastContext.ASSIGNMENT)
@@ -178,11 +180,11 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 @rule(JsonCall)
-def _bind_json_call(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_json_call(node: exp.Expr, binder: Binder) -> Scalar:
     return (CLAUSE_CONSTRUCTORS.get(node.name) or _SPECIAL[node.name])(node, list(node.expressions), binder)
 
 
-def _bind_json_aggregate(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_json_aggregate(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     return returned_by_aggregate(node, _bind_aggregate(node, node.name, arguments, binder), binder)
 
 
@@ -191,21 +193,20 @@ def is_built_in(name: str) -> bool:
     return name in BY_NAME or name in _SPECIAL or type_of_function(name, lambda _: None) is not None
 
 
-def _bind_coalesce(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_coalesce(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if not arguments:
         raise SqlSyntaxError("COALESCE needs an argument", position=position_of(node))
     values, type_ = unify([binder.bind(argument) for argument in arguments], "COALESCE")
-    bound = exp.Coalesce(this=values[0], expressions=values[1:])
-    return mark(bound, type_, nullable=all(nullable_of(value) for value in values))
+    return coalesce_of(values, type_)
 
 
-def _bind_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if arguments:
         raise SqlSyntaxError(f"{node.this}() takes no argument", position=position_of(node))
     return binder.statement_value("statement_timestamp" if str(node.this).lower() == "statement_timestamp" else "now")
 
 
-def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind CURRENT_TIMESTAMP(3) and the like."""
     digits = arguments[0].name if len(arguments) == 1 and isinstance(arguments[0], exp.Literal) else ""
     if not is_digits(digits):
@@ -215,15 +216,15 @@ def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
     return now if int(digits) >= SECOND_DIGITS_MAX else cast(now, type_.definition.with_arguments([int(digits)]), explicit=True)
 
 
-def _bind_setting(node: exp.Expr, _: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_setting(node: exp.Expr, _: list[exp.Expr], binder: Binder) -> Scalar:
     return setting(_SETTINGS[str(node.this)], binder)
 
 
-def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if len(arguments) != 1:
         raise SqlSyntaxError("current_schemas() takes one argument", position=position_of(node))
 
-    def schemas(with_implicit: bool) -> exp.Expr:
+    def schemas(with_implicit: bool) -> Scalar:
         names = setting("all_schemas" if with_implicit else "current_schemas", binder)
         return constant(parse_text(str(constant_of(names)), array_of(NAME)), array_of(NAME))
 
@@ -231,12 +232,12 @@ def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Bin
         return schemas(arguments[0].this)
     note_since(4)
     flag = binder.bind_as(arguments[0], BOOL)
-    return case_of([(flag, schemas(True)), (negated(copy_of(flag)), schemas(False))], constant(None, array_of(NAME)), array_of(NAME))
+    return case_of([(flag, schemas(True)), (negated(flag), schemas(False))], constant(None, array_of(NAME)), array_of(NAME))
 
 
-def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType, binder: Binder) -> exp.Expr:
+def _bind_as_cast(node: exp.Expr, arguments: list[Scalar], target: SqlType, binder: Binder) -> Scalar:
     """Bind a type's name as a function: date(x) is CAST(x AS date), and timestamp(day, time) is their sum."""
-    types = [type_of(argument) for argument in arguments]
+    types = [argument.type for argument in arguments]
     if target.subtype is not None and (made := constructed(target, arguments)) is not None:
         return made
     if target.plain in (TIMESTAMP, TIMESTAMPTZ) and len(arguments) == 2:
@@ -247,27 +248,27 @@ def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType, bi
     return cast_to(with_clock(arguments[0], target, binder), target)
 
 
-def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if len(arguments) != 1:
         raise SqlSyntaxError("pg_typeof() takes one argument", position=position_of(node))
     value = binder.bind(arguments[0])
     # A parameter without a type becomes a text.
-    oid = UNKNOWN.definition.entry.oid if is_unknown(value) and is_constant(value) else type_oid(declared_type(value))
-    return MEANT_TYPE.set(NAMED_OID.set(_type_name(value, position_of(node)), oid), REGTYPE)
+    oid = UNKNOWN.definition.entry.oid if is_unknown(value) and is_constant(value) else type_oid(value.declared_type)
+    return msgspec.structs.replace(_type_name(value, position_of(node)), meant_type=REGTYPE, named_oid=oid)
 
 
-def _type_name(value: exp.Expr, position: int | None) -> exp.Expr:
+def _type_name(value: Scalar, position: int | None) -> Scalar:
     if is_unknown(value) and is_constant(value):
-        return constant(str(type_of(value)), TEXT)
+        return constant(str(value.type), TEXT)
     # Keep the argument even though its type is known: an aggregate in it changes the number of rows.
     found = make_call("pg_typeof", [value], position)
-    if not declared_type(value).has_domain:
+    if not value.declared_type.has_domain:
         return found
-    name = constant(str(declared_type(value)), TEXT)
-    return case_of([(make_call("starts_with", [found, constant("", TEXT)], None), name)], copy_of(name), TEXT)
+    name = constant(str(value.declared_type), TEXT)
+    return case_of([(make_call("starts_with", [found, constant("", TEXT)], None), name)], name, TEXT)
 
 
-def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if len(arguments) != 2:
         raise SqlSyntaxError("date_part() takes a field and a time", position=position_of(node))
     field = coerce(binder.bind(arguments[0]), TEXT)
@@ -278,32 +279,32 @@ def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     source, parts = coerce(source, TIMESTAMPTZ) if is_unknown(source) else source, {}
     for name in FIELD_NAMES:
         with suppress(FeatureNotSupportedError, InvalidParameterError):
-            parts[name] = _date_part(name, copy_of(source), position)
-    known = make_call("KNOWN_FIELD", [field, constant(" ".join(parts), TEXT), constant(type_of(source).general_name, TEXT)], position)
-    branches = [(compare(exp.EQ, copy_of(known), constant(name, TEXT)), part) for name, part in parts.items()]
+            parts[name] = _date_part(name, source, position)
+    known = make_call("KNOWN_FIELD", [field, constant(" ".join(parts), TEXT), constant(source.type.general_name, TEXT)], position)
+    branches = [(compare(Comparator.EQ, known, constant(name, TEXT)), part) for name, part in parts.items()]
     return case_of(branches, constant(None, DOUBLE), DOUBLE)
 
 
-def _date_part(name: str, source: exp.Expr, position: int | None) -> exp.Expr:
-    if name in ZONE_FIELDS and type_of(source).plain == TIMESTAMPTZ:
+def _date_part(name: str, source: Scalar, position: int | None) -> Scalar:
+    if name in ZONE_FIELDS and source.type.plain == TIMESTAMPTZ:
         return coerce(zone_field(name, source, lambda called, nodes: make_call(called, nodes, position)), DOUBLE)
     return make_call("date_part", [constant(name, TEXT), source], position)
 
 
-def _bind_concat(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_concat(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind concat, concat_ws or format, which convert arguments of any type to text (a BOOL to t or f)."""
     return make_call(str(node.this), [shown(binder.bind(argument)) for argument in arguments], position_of(node))
 
 
-def shown(value: exp.Expr) -> exp.Expr:
+def shown(value: Scalar) -> Scalar:
     """Convert a bound node to the text that clients are shown: t or f for a BOOL, and a CHAR with its blanks."""
     value = with_blanks(value)
-    if not is_unknown(value) and type_of(value) == BOOL:
-        value = case_of([(value, constant("t", TEXT)), (negated(copy_of(value)), constant("f", TEXT))], constant(None, TEXT), TEXT)
+    if not is_unknown(value) and value.type == BOOL:
+        value = case_of([(value, constant("t", TEXT)), (negated(value), constant("f", TEXT))], constant(None, TEXT), TEXT)
     return coerce(without_longer_cast(value), TEXT, CastContext.ASSIGNMENT)
 
 
-_SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
+_SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "coalesce": _bind_coalesce,
     "concat": _bind_concat,
     "concat_ws": _bind_concat,
@@ -334,7 +335,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
 }
 
 
-def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     position = position_of(node)
     context = binder.context
     windowed = is_windowed(node)
@@ -377,22 +378,20 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
         if len(ordered) != 1:
             raise FeatureNotSupportedError(f"{name} takes one expression in WITHIN GROUP", position=position)
         # The overload depends on the type of the ordered expression too, as in Postgres.
-        form = OF_ARRAYS.get(name, name) if bound and type_of(bound[0]).is_array else name
-        call = make_call(form, [*bound, ordered[0].this], position)
-        last = call.expressions[-1].pop()
-        ordered[0].set("this", last)
-        call.set("order", exp.Order(expressions=ordered))
+        form = OF_ARRAYS.get(name, name) if bound and bound[0].type.is_array else name
+        call = as_aggregate(make_call(form, [*bound, ordered[0].value], position))
+        call = call.with_arguments(call.operands[:-1]).with_order([ordered[0].of(call.operands[-1])])
     else:
-        is_exact = name in SPREADS and not distinct and len(bound) == 1 and is_exact_spread(type_of(bound[0]))
-        call = make_call(f"EXACT_{name.upper()}" if is_exact else name, bound, position)
+        is_exact = name in SPREADS and not distinct and len(bound) == 1 and is_exact_spread(bound[0].type)
+        call = as_aggregate(make_call(f"EXACT_{name.upper()}" if is_exact else name, bound, position))
         if name in ORDERED_SETS:
             raise WrongObjectTypeError(f"WITHIN GROUP is required for ordered-set aggregate {name}", position=position)
         if order is not None:
-            call.set("order", exp.Order(expressions=[_bind_ordered(item, inner) for item in order.expressions]))
+            call = call.with_order([_bind_ordered(item, inner) for item in order.expressions])
     return _distinct(call, windowed, position) if distinct else call
 
 
-def _bind_user_aggregate(node: exp.Expr, resolved: Resolved, binder: Binder) -> exp.Expr:
+def _bind_user_aggregate(node: exp.Expr, resolved: Resolved, binder: Binder) -> Scalar:
     """Bind the call of a user's aggregate.  Its arguments are bound already, because only their types tell that it is one."""
     routine, parts, context = resolved.call.routine, aggregate_parts(node), binder.context
     assert routine.aggregate is not None, routine.name
@@ -403,12 +402,12 @@ def _bind_user_aggregate(node: exp.Expr, resolved: Resolved, binder: Binder) -> 
         raise WrongObjectTypeError(f"{node.name}(*) must be used to call a parameterless aggregate function", position=position)
     if not windowed and not context.allow_aggregates:
         raise GroupingError(f"aggregate functions are not allowed in {context.clause}", position=position)
-    if any(isinstance(each, exp.Window) for each in inner):
+    if any(map(is_window_call, inner)):
         error = WindowingError if windowed else GroupingError
         raise error(f"{'window' if windowed else 'aggregate'} function calls cannot contain window function calls", position=position)
-    if not windowed and any(map(is_aggregate, inner)):
+    if not windowed and any(map(is_group_aggregate, inner)):
         raise GroupingError("aggregate function calls cannot be nested", position=position)
-    if any(OVERLOADS[key].kind is FunctionKind.SET for key in map(call_of, inner) if key is not None):
+    if any(map(is_set_call, inner)):
         raise FeatureNotSupportedError("aggregate function calls cannot contain set-returning function calls", position=position)
     if windowed and (parts.is_distinct or parts.order):
         words = "DISTINCT" if parts.is_distinct else "aggregate ORDER BY"
@@ -424,7 +423,7 @@ def _with_schema(call: exp.Expr) -> exp.Expr:
     return call.parent if isinstance(call.parent, exp.Dot) and call.arg_key == "expression" else call
 
 
-def _completed(node: exp.Expr, bound: exp.Expr, binder: Binder) -> exp.Expr:
+def _completed(node: exp.Expr, bound: Scalar, binder: Binder) -> Scalar:
     """Finish an aggregate once its FILTER and OVER are bound.  node: the parsed call, or one of these clauses."""
     whole = _with_schema(node)
     while isinstance(whole.parent, exp.RespectNulls):
@@ -434,7 +433,7 @@ def _completed(node: exp.Expr, bound: exp.Expr, binder: Binder) -> exp.Expr:
     return returned_by_aggregate(node, with_gathered_rows(bound), binder)
 
 
-def _aggregated_values(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> tuple[str, list[exp.Expr]]:
+def _aggregated_values(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> tuple[str, list[Scalar]]:
     """Bind the arguments of an aggregate.  Return them with the name of the overloads that take them."""
     if name in JSON_AGGREGATE_CALLS:
         return standard_aggregate(node, arguments, binder)
@@ -443,33 +442,34 @@ def _aggregated_values(node: exp.Expr, name: str, arguments: list[exp.Expr], bin
     return name, aggregate_pieces(name, arguments, binder) if name in JSON_AGGREGATES else list(map(binder.bind, arguments))
 
 
-def _distinct(call: exp.Expr, is_windowed: bool, position: int | None) -> exp.Expr:
+def _distinct(call: AggregateCall, has_over: bool, position: int | None) -> Scalar:
     """Add DISTINCT to a bound aggregate."""
-    if call.name in ("sum", "avg") and type_of(call) == INTERVAL:
+    if call.name in ("sum", "avg") and call.type == INTERVAL:
         raise FeatureNotSupportedError(f"{call.name}(DISTINCT interval) is not supported", position=position)
-    if is_windowed:
+    if has_over:
         raise FeatureNotSupportedError("DISTINCT is not implemented for window functions", position=position)
-    arguments = [without_relabelling(before_ordering(argument)) for argument in call.expressions]
-    if any(without_relabelling(before_ordering(key.value)) not in arguments for key in sort_keys_of(call)):
+    arguments = [without_relabelling(before_ordering(argument)) for argument in call.arguments]
+    # A column with COLLATE has another type, but is still that column.
+    keys = [without_relabelling(before_ordering(key.value)) for key in call.order]
+    if not {column_of(key) or key for key in keys} <= {column_of(argument) or argument for argument in arguments}:
         message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"
         raise InvalidColumnReferenceError(message, position=position)
     for argument in arguments:
         refuse_equality(argument)
-    if call.name != "count" and all(type_of(key.value).named_collation is None for key in sort_keys_of(call)):
+    if call.name != "count" and all(key.value.type.named_collation is None for key in call.order):
         # The aggregate gets the distinct values in their order.
-        call.set("expressions", [sorted_value(call.expressions[0]), *call.expressions[1:]])
-    IS_DISTINCT.put(call)
-    return call
+        call = call.with_arguments([sorted_value(call.arguments[0]), *call.arguments[1:]])
+    return msgspec.structs.replace(call, is_distinct=True)
 
 
-def _bind_ordered(node: exp.Expr, binder: Binder) -> exp.Ordered:
+def _bind_ordered(node: exp.Expr, binder: Binder) -> SortKey:
     bound = refuse_order(in_asked_order(node, binder.bind(node.this)))
     value = sorted_value(coerce(bound, TEXT) if is_unknown(bound) else bound)
-    return exp.Ordered(this=value, desc=bool(node.args.get("desc")), nulls_first=bool(node.args.get("nulls_first")))
+    return SortKey(value, bool(node.args.get("desc")), bool(node.args.get("nulls_first")))
 
 
 @rule(exp.WithinGroup)
-def _bind_within_group(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_within_group(node: exp.Expr, binder: Binder) -> Scalar:
     if is_hypothetical(node):
         return binder.bind(as_counts(node, None))
     # Binding the call moves the ORDER BY from this node into the call.
@@ -477,29 +477,28 @@ def _bind_within_group(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 @rule(exp.Filter)
-def _bind_filter(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_filter(node: exp.Expr, binder: Binder) -> Scalar:
     if is_hypothetical(node.this):
         return binder.bind(as_counts(node.this, node.expression.this))
     call = binder.bind(node.this)
-    if is_window_name(call.name) and not is_aggregate(call):
+    if isinstance(call, AggregateCall) and call.overload.kind is not FunctionKind.AGGREGATE:
         raise FeatureNotSupportedError("FILTER is not implemented for non-aggregate window functions", position=position_of(node))
-    if not is_aggregate(call):
+    if not isinstance(call, AggregateCall):
         raise WrongObjectTypeError("FILTER specified, but the function is not an aggregate", position=position_of(node))
     inner = Binder(binder.scope, binder.context.within("FILTER"))
     condition = inner.bind_condition(node.expression.this, "FILTER")
-    bound = exp.Filter(this=call, expression=exp.Where(this=condition))
-    return _completed(node, mark(bound, type_of(call), nullable=nullable_of(call)), binder)
+    return _completed(node, call.with_condition(condition), binder)
 
 
 @rule(exp.IgnoreNulls, exp.RespectNulls)
-def _bind_nulls(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_nulls(node: exp.Expr, binder: Binder) -> Scalar:
     if isinstance(node, exp.IgnoreNulls):
         raise FeatureNotSupportedError("IGNORE NULLS is not supported", position=position_of(node))
     return binder.bind(node.this)
 
 
 @rule(exp.Window)
-def _bind_window(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_window(node: exp.Expr, binder: Binder) -> Scalar:
     position = position_of(node)
     context = binder.context
     if not context.allow_windows:
@@ -509,17 +508,11 @@ def _bind_window(node: exp.Expr, binder: Binder) -> exp.Expr:
     inner_context = context.within("a window definition", allow_aggregates=context.allow_aggregates)
     inner = Binder(binder.scope, inner_context)
     call = binder.bind(node.this)
-    core = bare_call(call)
-    key = call_of(core)
-    if key is None or OVERLOADS[key].kind in (FunctionKind.SCALAR, FunctionKind.SET):
+    if not isinstance(call, AggregateCall):
         raise WrongObjectTypeError("OVER specified, but the function is neither a window function nor an aggregate", position=position)
-    if sort_keys_of(core):
+    if call.order:
         raise FeatureNotSupportedError("aggregate ORDER BY is not implemented for window functions", position=position)
-    bound = exp.Window(this=call, partition_by=[inner.bind(item) for item in node.args.get("partition_by") or ()])
-    order = node.args.get("order")
-    if order is not None:
-        bound.set("order", exp.Order(expressions=[_bind_ordered(item, inner) for item in order.expressions]))
-    spec = node.args.get("spec")
-    if spec is not None:
-        bound.set("spec", bind_frame(spec, bound.args.get("order"), inner))
-    return _completed(node, mark(bound, type_of(call), nullable=nullable_of(call)), binder)
+    partition = tuple([inner.bind(item) for item in node.args.get("partition_by") or ()])
+    order, spec = node.args.get("order"), node.args.get("spec")
+    keys = () if order is None else tuple([_bind_ordered(item, inner) for item in order.expressions])
+    return _completed(node, call.with_over(Over(partition, keys, None if spec is None else bind_frame(spec, keys, inner))), binder)

@@ -12,12 +12,10 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_by_key, constant, nullable_of, parameter
 from dsdb.sql.bind.scalars.session_formats import present_formats
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.functions.rows.general import define_of_rows
+from dsdb.sql.ir.scalars import Scalar, call_by_key, constant, parameter
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.text_format import text_reader
@@ -30,11 +28,11 @@ _NOW = -1
 _READERS_MAX = 8
 
 
-def by_clock(text: exp.Expr, target: SqlType) -> exp.Expr:
+def by_clock(text: Scalar, target: SqlType) -> Scalar:
     """Make the call that reads a node of type TEXT as a type, in the present formats."""
     note_since(FORMAT_OF_CLOCK_WORDS)
     arguments = [text, parameter(_NOW, TIMESTAMPTZ, nullable=False), constant("|".join(present_formats()), TEXT)]
-    return call_by_key("READ_BY_CLOCK(text,timestamptz,text)", arguments, target, nullable=nullable_of(text))
+    return call_by_key("READ_BY_CLOCK(text,timestamptz,text)", arguments, target, nullable=text.is_nullable)
 
 
 def _reading(_: Sequence[SqlType], target: SqlType) -> Callable[[str, int, str], Any]:

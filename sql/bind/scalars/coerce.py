@@ -12,24 +12,6 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import (
-    call_by_key,
-    constant,
-    constant_of,
-    datum_type,
-    decimal_type,
-    declared_type,
-    has_value,
-    is_constant,
-    is_literal,
-    mark,
-    nullable_of,
-    session_number,
-    type_of,
-)
-from dsdb.sql.bind.facts import BY_CLOCK, IS_EMPTY_ARRAY, IS_EXPLICIT_CAST, MEANT_TYPE, OF_ROUTINE, PARAMETER, TAKES_ZONE
 from dsdb.sql.bind.literal_parameters import converted
 from dsdb.sql.bind.scalars.clock_words import by_clock
 from dsdb.sql.bind.scalars.collations import collation_of_type, common_collation, has_collation, is_explicit
@@ -43,7 +25,23 @@ from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.functions.rows.casts import cannot_cast_row
-from dsdb.sql.parse.trees import Fact, copy_of, own_position
+from dsdb.sql.ir.scalars import (
+    Cast,
+    ColumnRef,
+    Constant,
+    Parameter,
+    Scalar,
+    call_by_key,
+    cast_of,
+    constant,
+    constant_of,
+    datum_type,
+    decimal_type,
+    is_constant,
+    is_literal,
+    session_number,
+    type_of,
+)
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.collation import Collation, merged, order_of
@@ -68,69 +66,57 @@ from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.sql.types.times.clock import ClockWordError
 
 
-class ParameterTypes:
-    """The types of a statement's parameters.  The client declares them, or the first use of a parameter determines its type."""
-
-    def __init__(self, declared: Sequence[SqlType] = ()) -> None:
-        self._types = dict(enumerate(declared, start=1))
-
-    def get(self, number: int) -> SqlType:
-        """Return the type of a parameter, or UNKNOWN if it is not determined yet."""
-        return self._types.get(number, UNKNOWN)
-
-    def decide(self, number: int, type_: SqlType) -> None:
-        """Set the type of a parameter."""
-        self._types[number] = type_
-
-    def types(self, count: int) -> tuple[SqlType, ...]:
-        """Return the types of parameters 1 to `count`."""
-        return tuple(self.get(number) for number in range(1, count + 1))
-
-
-PARAMETER_TYPES = Fact[ParameterTypes]("parameter types")
-"""The types of the statement's parameters, at each parameter of the client."""
-
-
-def is_unknown(node: exp.Expr) -> bool:
+def is_unknown(node: Scalar) -> bool:
     """Return whether a node's type is not determined yet."""
-    return type_of(node).name is TypeName.UNKNOWN
+    return node.type.name is TypeName.UNKNOWN
 
 
-def is_text_list(node: exp.Expr) -> bool:
+def as_decided(node: Scalar) -> Scalar:
+    """Return a parameter without a type with the one that a conversion has given it since; any other node as it is."""
+    if isinstance(node, Parameter) and node.types is not None and is_unknown(node):
+        return node.with_type(node.types.get(node.number))
+    return node
+
+
+def _is_named_parameter(node: Scalar) -> bool:
+    return isinstance(node, Parameter) and node.types is not None
+
+
+def is_text_list(node: Scalar) -> bool:
     """Return whether a node is ARRAY[] or a client's list of texts, which converts to arrays of all types, as a text does to all types."""
-    return (PARAMETER_TYPES.is_on(node) or IS_EMPTY_ARRAY.is_on(node)) and type_of(node) == array_of(TEXT)
+    return (_is_named_parameter(node) or (isinstance(node, Constant) and node.is_empty_array)) and node.type == array_of(TEXT)
 
 
-def is_text_parameter(node: exp.Expr) -> bool:
+def is_text_parameter(node: Scalar) -> bool:
     """Return whether a node is a parameter that a client has declared as a network address or a range, and so can stand for its text.
 
     Released versions lacked these types, so programs keep such values in columns of text.
     """
-    return PARAMETER.is_on(node) and not OF_ROUTINE.is_on(node) and type_of(node).definition.entry.category in "IR"
+    return isinstance(node, Parameter) and not node.is_variable and node.type.definition.entry.category in "IR"
 
 
-def adapted_parameters(operands: Sequence[exp.Expr]) -> list[exp.Expr]:
+def adapted_parameters(operands: Sequence[Scalar]) -> list[Scalar]:
     """Convert a client's lists of numbers to the type of a vector among the operands, and its documents to that of an HSTORE.
 
     Drivers send NumPy's arrays as such lists, and ours sends a dict as JSONB.
     """
-    target = next((type_of(node).plain for node in operands if vector_type(type_of(node)) or type_of(node).name is TypeName.HSTORE), None)
+    target = next((node.type.plain for node in operands if vector_type(node.type) or node.type.name is TypeName.HSTORE), None)
     if target is None:
         return list(operands)
 
     def stands_for_target(type_: SqlType) -> bool:
         return (type_.element or TEXT).is_numeric if vector_type(target) else type_.name is TypeName.JSONB
 
-    are_adapted = [PARAMETER_TYPES.is_on(node) and stands_for_target(type_of(node)) for node in operands]
+    are_adapted = [_is_named_parameter(node) and stands_for_target(node.type) for node in operands]
     return [coerce(node, target, CastContext.ASSIGNMENT) if is_adapted else node for node, is_adapted in zip(operands, are_adapted)]
 
 
-def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> exp.Expr:
+def coerce(node: Scalar, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> Scalar:
     """Convert a node to `target` by a cast that is allowed in this context.
 
     Raises: DatatypeMismatchError, CannotCoerceError, and the errors of `parse_text` for a literal.
     """
-    source = type_of(node)
+    source = node.type
     if source == target:
         return node
     if target.has_domain:
@@ -138,12 +124,12 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
     return _coerce(node, target, context)
 
 
-def to_domain(node: exp.Expr, target: SqlType, convert: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr:
+def to_domain(node: Scalar, target: SqlType, convert: Callable[[Scalar, SqlType], Scalar]) -> Scalar:
     """Convert a node to a type that has domains, and check their constraints.  convert: converts it to the base type."""
-    target = _keeping_collation(type_of(node), target)
+    target = _keeping_collation(node.type, target)
     if target.item_collation is not None and is_explicit(node):
-        target = target.with_collation(type_of(node).item_collation)
-    if declared_type(node) == target:
+        target = target.with_collation(node.type.item_collation)
+    if node.declared_type == target:
         return node
     base = target.base
     try:
@@ -163,35 +149,35 @@ def _keeping_collation(source: SqlType, target: SqlType) -> SqlType:
     return target.with_collation(collation_of_type(source))
 
 
-def collated(node: exp.Expr, collation: Collation | None) -> exp.Expr:
+def collated(node: Scalar, collation: Collation | None) -> Scalar:
     """Give a node another collation, if it can have one."""
-    type_ = type_of(node)
-    if isinstance(node, exp.Column) and order_of(type_.item_collation) is None is order_of(collation):
-        return mark(node, type_.with_collation(collation), nullable=nullable_of(node))  # it stays a column, for the planner
+    type_ = node.type
+    if isinstance(node, ColumnRef) and order_of(type_.item_collation) is None is order_of(collation):
+        return node.with_type(type_.with_collation(collation), nullable=node.is_nullable)  # it stays a column, for the planner
     return _cast(node, type_.with_collation(collation), False)
 
 
-def relabelled(node: exp.Expr, type_: SqlType) -> exp.Expr:
+def relabelled(node: Scalar, type_: SqlType) -> Scalar:
     """Give a node a type that differs from its own only in collations."""
     return _cast(node, type_, False)
 
 
-def in_order_of(collation: Collation | None, nodes: Sequence[exp.Expr]) -> list[exp.Expr]:
+def in_order_of(collation: Collation | None, nodes: Sequence[Scalar]) -> list[Scalar]:
     """Give operands a collation, except those whose own one compares in the same way."""
-    return [node if order_of(type_of(node).item_collation) == order_of(collation) else collated(node, collation) for node in nodes]
+    return [node if order_of(node.type.item_collation) == order_of(collation) else collated(node, collation) for node in nodes]
 
 
-def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
-    source = type_of(node)
+def _coerce(node: Scalar, target: SqlType, context: CastContext) -> Scalar:
+    source = node.type
     target = _keeping_collation(source, target)
     if source == target:
         return node
     if is_meant_for(node, target, context):
         # Released versions can bind a cast to the type itself, also in a stored text.
-        is_released = context is not CastContext.IMPLICIT and target == MEANT_TYPE.of(node)
+        is_released = context is not CastContext.IMPLICIT and target == node.meant_type
         return _coerce(as_meant(node, is_released=is_released), target, context)
     if source.name is TypeName.UNKNOWN:
-        note_type(own_position(node), target)
+        note_type(node.position, target)
         return _determine_type(node, target)
     if target.is_text and context is not CastContext.EXPLICIT and is_text_parameter(node):
         if source.definition.has_longer_cast:
@@ -202,13 +188,13 @@ def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
     if source.is_row and target.is_row and not source.row_type_id and target.fields is not None:
         return _coerce_fields(node, target, context)
     if _is_same_value(source, target):
-        return mark(node, target, nullable=nullable_of(node)) if has_value(node) or is_literal(node) else node
+        return node.with_type(target, nullable=node.is_nullable) if isinstance(node, Constant) or is_literal(node) else node
     needed = cast_context(source, target) if target.element is None or not is_text_list(node) else CastContext.IMPLICIT
     if (target.element or target).name in OBJECT_NAMES and (source.element or source).is_text and source.is_array == target.is_array:
         # PostgreSQL assigns a text only to REGCLASS.  Clients get all these types as text, so they must be able to store that.
         needed = min(needed or CastContext.ASSIGNMENT, CastContext.ASSIGNMENT)
     if needed is None or needed > context:
-        place = own_position(node)
+        place = node.position
         if context is CastContext.EXPLICIT:
             raise CannotCoerceError(f"cannot cast type {source} to {target}", position=place)
         raise DatatypeMismatchError(
@@ -219,10 +205,10 @@ def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
     return _cast_in_formats(node, target, context is CastContext.EXPLICIT)
 
 
-def _coerce_fields(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
+def _coerce_fields(node: Scalar, target: SqlType, context: CastContext) -> Scalar:
     """Convert a row without a named type.  The items of a written row convert one by one, so that literals get the types of the fields."""
     assert target.fields is not None, target
-    items, source = items_of_row(node), type_of(node)
+    items, source = items_of_row(node), node.type
 
     def can_cast(one: SqlType, other: SqlType) -> bool:
         is_open = one.name is TypeName.UNKNOWN or (one.is_row and other.is_row and items is not None)
@@ -236,21 +222,21 @@ def _coerce_fields(node: exp.Expr, target: SqlType, context: CastContext) -> exp
     return make_row([_as_field(item, type_.base, context) for item, type_ in zip(items, target.fields.types)], target)
 
 
-def _as_field(item: exp.Expr, type_: SqlType, context: CastContext) -> exp.Expr:
+def _as_field(item: Scalar, type_: SqlType, context: CastContext) -> Scalar:
     if context is CastContext.EXPLICIT and is_unknown(item) and type_.is_text:
         item = coerce(item, TEXT)  # a text that is too long is cut
     return coerce_exactly(coerce(item, type_, context), type_)
 
 
-def cast(node: exp.Expr, target: SqlType, *, explicit: bool) -> exp.Expr:
+def cast(node: Scalar, target: SqlType, *, explicit: bool) -> Scalar:
     """Cast a node whose type is known.  The cast must exist.  Constants are converted during binding."""
     if target.has_domain:
         return to_domain(node, target, lambda value, base: _cast_in_formats(value, base, explicit))
     return _cast_in_formats(node, target, explicit)
 
 
-def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
-    source = type_of(node)
+def _cast_in_formats(node: Scalar, target: SqlType, explicit: bool) -> Scalar:
+    source = node.type
     target = _keeping_collation(source, target)
     if source != source.shown and ((target.element or target).is_text or target == source.shown):
         return cast(_object_name(node), target, explicit=explicit)
@@ -260,10 +246,10 @@ def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Exp
         plain = target.evaluated
         node = node if source == plain else _cast_in_formats(node, plain, explicit)
         if target.effective == plain:
-            return mark(node, target, nullable=nullable_of(node))
+            return node.with_type(target, nullable=node.is_nullable)
         if is_literal(node) or is_constant(node):
             return _cast(node, target, explicit)
-        return call_by_key("FITTED(each,int4)", [node, constant(modifier, INT)], target, nullable=nullable_of(node))
+        return call_by_key("FITTED(each,int4)", [node, constant(modifier, INT)], target, nullable=node.is_nullable)
     if target.has_second_digits and source.name is not target.name:
         node = cast(node, SqlType(target.name), explicit=explicit)
     try:
@@ -272,14 +258,14 @@ def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Exp
         return by_clock(_cast(node, TEXT, explicit), target)
 
 
-def as_shown(node: exp.Expr) -> exp.Expr:
+def as_shown(node: Scalar) -> Scalar:
     """Convert an output to the type in which clients get it: an object's name in place of its oid."""
-    type_ = type_of(node)
+    type_ = node.type
     return node if type_ == type_.shown else _object_name(node)
 
 
-def _cast(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
-    source = type_of(node)
+def _cast(node: Scalar, target: SqlType, explicit: bool) -> Scalar:
+    source = node.type
     if source == target:
         return node
     if is_literal(node):
@@ -297,57 +283,52 @@ def _cast(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
     if target.has_second_digits:
         code = next(code for code, name in TYPE_CODES.items() if name is target.name)
         arguments = [node, constant(target.scale, INT)]
-        return call_by_key(f"ROUND_SECONDS({code},int4)", arguments, target, nullable=nullable_of(node))
-    made = mark(exp.Cast(this=node, to=exp.DataType(this=exp.DataType.Type.UNKNOWN)), target, nullable=nullable_of(node))
-    return IS_EXPLICIT_CAST.put(made) if explicit else made
+        return call_by_key(f"ROUND_SECONDS({code},int4)", arguments, target, nullable=node.is_nullable)
+    return cast_of(node, target, explicit=explicit)
 
 
-def refuse_order(node: exp.Expr) -> exp.Expr:
+def refuse_order(node: Scalar) -> Scalar:
     """Return a node whose values are sorted or compared by size.
 
     Raises: UndefinedFunctionError for JSON, also in a row.
     """
-    if has_json(type_ := type_of(node)):
-        raise UndefinedFunctionError(
-            f"could not identify an ordering operator for type {type_}", hint=_JSON_HINT, position=own_position(node)
-        )
+    if has_json(type_ := node.type):
+        raise UndefinedFunctionError(f"could not identify an ordering operator for type {type_}", hint=_JSON_HINT, position=node.position)
     return node
 
 
-def refuse_equality(node: exp.Expr) -> exp.Expr:
+def refuse_equality(node: Scalar) -> Scalar:
     """Return a node whose values are grouped or made distinct.  Raises UndefinedFunctionError for JSON."""
-    if has_json(type_ := type_of(node)):
-        raise UndefinedFunctionError(
-            f"could not identify an equality operator for type {type_}", hint=_JSON_HINT, position=own_position(node)
-        )
+    if has_json(type_ := node.type):
+        raise UndefinedFunctionError(f"could not identify an equality operator for type {type_}", hint=_JSON_HINT, position=node.position)
     return node
 
 
 _JSON_HINT = "Cast it to jsonb."
 
 
-def with_blanks(node: exp.Expr) -> exp.Expr:
+def with_blanks(node: Scalar) -> Scalar:
     """Convert a CHAR to TEXT but keep its trailing blanks, which a cast would remove: LIKE and concat() include them."""
-    type_ = type_of(node)
+    type_ = node.type
     if type_.name is not TypeName.CHAR:
         return node
     text = TEXT.with_collation(type_.collation)
-    if (isinstance(node, exp.Column) and not type_.has_spellings) or (is_constant(node) and not PARAMETER.is_on(node)):
-        return mark(copy_of(node), text, nullable=nullable_of(node))
-    return call_by_key("WITH_BLANKS(bpchar)", [node], text, nullable=nullable_of(node))
+    if (isinstance(node, ColumnRef) and not type_.has_spellings) or is_constant(node):
+        return node.with_type(text, nullable=node.is_nullable)
+    return call_by_key("WITH_BLANKS(bpchar)", [node], text, nullable=node.is_nullable)
 
 
 _RELABELLED = (TypeName.TEXT, TypeName.VARCHAR, TypeName.NAME, TypeName.INTERNAL_CHAR)
 """Types whose values are texts without a change."""
 
 
-def without_relabelling(node: exp.Expr) -> exp.Expr:
+def without_relabelling(node: Scalar) -> Scalar:
     """Remove the cast of a VARCHAR to TEXT, where only the value matters.
 
     So `lower((name)::text)`, as pg_dump writes it, is `lower(name)`.
     """
-    while isinstance(node, exp.Cast) and not is_constant(node) and _is_relabelling(type_of(node.this), type_of(node)):
-        node = node.this
+    while isinstance(node, Cast) and _is_relabelling(node.operands[0].type, node.type):
+        [node] = node.operands
     return node
 
 
@@ -374,15 +355,15 @@ def _is_same_value(source: SqlType, target: SqlType) -> bool:
     return target.name is TypeName.VARCHAR and target.length is None and source.name is TypeName.TEXT
 
 
-def _object_name(node: exp.Expr) -> exp.Expr:
+def _object_name(node: Scalar) -> Scalar:
     """Convert a node of one of OBJECT_NAMES to the name of its object; an array or a row to the same with names."""
-    type_ = type_of(node)
+    type_ = node.type
     if type_.name not in OBJECT_NAMES:
         return call_by_key("OBJECT_NAMES(each)", [node, session_number()], type_.shown, nullable=True)
     return call_by_key("OBJECT_NAME(text,oid)", [constant(str(type_), TEXT), node, session_number()], TEXT, nullable=True)
 
 
-def _object_id(node: exp.Expr, target: SqlType) -> exp.Expr:
+def _object_id(node: Scalar, target: SqlType) -> Scalar:
     """Undo `_object_name`."""
     if target.name not in OBJECT_NAMES:
         return call_by_key("OBJECT_IDS(each)", [node, session_number()], target, nullable=True)
@@ -392,21 +373,21 @@ def _object_id(node: exp.Expr, target: SqlType) -> exp.Expr:
     return call_by_key("OBJECT_ID(text,text)", [constant(str(target), TEXT), node, session_number()], target, nullable=True)
 
 
-def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
+def _determine_type(node: Scalar, target: SqlType) -> Scalar:
     if target != target.shown:
         return _object_id(_determine_type(node, target.shown), target)
     if is_literal(node):
         return converted(node, text_parser(target), datum_type if target == NUMERIC else target)
-    if PARAMETER.is_on(node):
+    if isinstance(node, Parameter):
         # A parameter has no length or precision, even if its column has one.  The cast to the column's type adds it.
         plain = _without_length(target) if target.element is None else array_of(_without_length(target.element))
-        PARAMETER_TYPES.of(node).decide(PARAMETER.of(node), plain)
-        mark(node, plain)
-        return coerce(node, target, CastContext.ASSIGNMENT)
-    if BY_CLOCK.is_on(node) and target.name in _BY_CLOCK:
-        return coerce(BY_CLOCK.of(node)(target.plain), target, CastContext.ASSIGNMENT)
-    if is_constant(node):
-        value = constant_of(node)
+        assert node.types is not None, node
+        node.types.decide(node.number, plain)
+        return coerce(node.with_type(plain), target, CastContext.ASSIGNMENT)
+    if isinstance(node, Constant) and node.by_clock is not None and target.name in _BY_CLOCK:
+        return coerce(node.by_clock(target.plain), target, CastContext.ASSIGNMENT)
+    if isinstance(node, Constant):
+        value = node.value
         if value is None:
             return constant(None, target)
         assert isinstance(value, str), node
@@ -417,13 +398,12 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
         except SqlError as error:
             raise _with_position(error, node) from None
         decided = datum_type(datum) if target == NUMERIC else target
-        return constant(datum, decided, position=own_position(node))
-    mark(node, target, nullable=nullable_of(node))
-    return node
+        return constant(datum, decided, position=node.position)
+    return node.with_type(target, nullable=node.is_nullable)
 
 
-def _formats_of(literal: exp.Expr) -> Formats:
-    takes_zone = TAKES_ZONE.get(literal)
+def _formats_of(literal: Constant) -> Formats:
+    takes_zone = literal.takes_zone
     return present_formats() if takes_zone is None else Formats(present_formats().zone_name) if takes_zone else DEFAULT_FORMATS
 
 
@@ -435,18 +415,18 @@ def _without_length(type_: SqlType) -> SqlType:
     return TEXT if type_.is_text and type_.length is not None else type_.plain
 
 
-def _as_decimal(node: exp.Expr, source: SqlType) -> exp.Expr:
+def _as_decimal(node: Scalar, source: SqlType) -> Scalar:
     """Convert an integer to a DECIMAL(p,s) that holds all values of its type.  A DECIMAL stays as it is."""
     if source.name is TypeName.DECIMAL:
         return node
-    if is_literal(node) or (has_value(node) and constant_of(node) is not None):
+    if is_literal(node) or (isinstance(node, Constant) and constant_of(node) is not None):
         return converted(node, cast_function(source, NUMERIC), decimal_type)
     return cast(node, decimal_of(*precision_and_scale(source)), explicit=False)
 
 
-def _with_position(error: SqlError, node: exp.Expr) -> SqlError:
+def _with_position(error: SqlError, node: Scalar) -> SqlError:
     if error.position is None:
-        error.position = own_position(node)
+        error.position = node.position
     return error
 
 
@@ -528,7 +508,7 @@ def _common_decimal(left: SqlType, right: SqlType) -> SqlType:
     return decimal_of(max(p1 - s1, p2 - s2) + max(s1, s2), max(s1, s2))
 
 
-def unify(nodes: Sequence[exp.Expr], what: str) -> tuple[list[exp.Expr], SqlType]:
+def unify(nodes: Sequence[Scalar], what: str) -> tuple[list[Scalar], SqlType]:
     """Coerce nodes to their common type.
 
     Raises: DatatypeMismatchError, and the errors of `parse_text` for a literal.
@@ -538,7 +518,7 @@ def unify(nodes: Sequence[exp.Expr], what: str) -> tuple[list[exp.Expr], SqlType
     if type_.name is TypeName.DECIMAL and any(is_unknown(node) and is_constant(node) for node in nodes):
         # The digits of a quoted number count towards the common precision.
         nodes = [coerce(node, NUMERIC) if is_unknown(node) and is_constant(node) else node for node in nodes]
-        type_ = common_type([type_of(node) for node in nodes], what)
+        type_ = common_type([node.type for node in nodes], what)
     type_ = fitting_literals(type_, nodes)
     if has_collation(nodes):
         type_ = type_.with_collation(collation := common_collation(nodes))
@@ -555,7 +535,7 @@ def without_fixed_length(type_: SqlType) -> SqlType:
     return VARBIT if type_.is_bits else type_.plain.with_collation(type_.collation)
 
 
-def fitting_literals(type_: SqlType, nodes: Sequence[exp.Expr]) -> SqlType:
+def fitting_literals(type_: SqlType, nodes: Sequence[Scalar]) -> SqlType:
     """Return the common type of some nodes without its fixed length, unless each literal among them has exactly that length."""
     length = (type_.element or type_).length
     if length is None:
@@ -565,26 +545,26 @@ def fitting_literals(type_: SqlType, nodes: Sequence[exp.Expr]) -> SqlType:
     return type_ if do_fit else without_fixed_length(type_)
 
 
-def coerce_unchecked(node: exp.Expr, type_: SqlType) -> exp.Expr:
+def coerce_unchecked(node: Scalar, type_: SqlType) -> Scalar:
     """Convert a node as an assignment does, for a caller that checks the constraints of the type's domains itself."""
     return _coerce(node, type_.base, CastContext.ASSIGNMENT)
 
 
-def coerce_exactly(node: exp.Expr, type_: SqlType) -> exp.Expr:
+def coerce_exactly(node: Scalar, type_: SqlType) -> Scalar:
     """Convert a node to exactly this type, as an assignment does.
 
     Raises: DatatypeMismatchError, and the errors of `parse_text` for a literal.
     """
     node = coerce(node, type_, CastContext.ASSIGNMENT)
     is_wider = type_ == NUMERIC or (type_.element or type_) == RECORD
-    return cast(node, type_, explicit=False) if is_wider and type_of(node) != type_ else node
+    return cast(node, type_, explicit=False) if is_wider and node.type != type_ else node
 
 
-def coerce_condition(node: exp.Expr, clause: str) -> exp.Expr:
+def coerce_condition(node: Scalar, clause: str) -> Scalar:
     """Check that a node is a BOOL, for WHERE, CHECK, CASE WHEN and similar clauses.
 
     Raises: DatatypeMismatchError.
     """
-    if is_unknown(node) or type_of(node) == BOOL:
+    if is_unknown(node) or node.type == BOOL:
         return coerce(node, BOOL)
-    raise DatatypeMismatchError(f"argument of {clause} must be type boolean, not type {type_of(node)}", position=own_position(node))
+    raise DatatypeMismatchError(f"argument of {clause} must be type boolean, not type {node.type}", position=node.position)

@@ -13,13 +13,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import is_typed, type_of
-from dsdb.sql.bind.facts import IS_COLLATED
-from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.trees import walk
+from dsdb.sql.ir.scalars import Call, Scalar
 from dsdb.sql.types.collation import C_COLLATION, DEFAULT_NAME, INDETERMINATE, Collation, Locale, merged, named
 from dsdb.sql.types.sql_type import SqlType
 
@@ -48,17 +43,17 @@ def collation_of_type(type_: SqlType) -> Collation | None:
     return type_.item_collation or (C_COLLATION if type_.is_name and present_locale() is not None else None)
 
 
-def collation_of(node: exp.Expr) -> Collation | None:
+def collation_of(node: Scalar) -> Collation | None:
     """Return the collation of a bound node."""
-    return collation_of_type(type_of(node))
+    return collation_of_type(node.type)
 
 
-def has_collation(nodes: Sequence[exp.Expr]) -> bool:
+def has_collation(nodes: Sequence[Scalar]) -> bool:
     """Tell whether one of some bound nodes has another collation than the default."""
     return any(collation_of(node) is not None for node in nodes)
 
 
-def common_collation(nodes: Sequence[exp.Expr]) -> Collation | None:
+def common_collation(nodes: Sequence[Scalar]) -> Collation | None:
     """Return the collation that follows from some bound operands; None for the default.  Raises CollationMismatchError."""
     explicit = list(dict.fromkeys([named(collation_of(node)) for node in nodes if is_explicit(node)]))
     if len(explicit) > 1:
@@ -74,10 +69,8 @@ def refuse_conflict(type_: SqlType) -> None:
         raise CollationMismatchError("collation mismatch between implicit collations", hint=hint)
 
 
-def is_explicit(node: exp.Expr) -> bool:
+def is_explicit(node: Scalar) -> bool:
     """Tell whether a clause COLLATE decides the collation of a bound node."""
-
-    def ends_search(part: exp.Expr) -> bool:
-        return isinstance(part, SubQuery | exp.Order) or (is_typed(part) and not type_of(part).is_collatable)
-
-    return any(IS_COLLATED.is_on(part) for part in walk(node, prune=ends_search))
+    if node.is_collated:
+        return True
+    return node.type.is_collatable and any(map(is_explicit, node.arguments if isinstance(node, Call) else node.operands))

@@ -7,27 +7,13 @@ Invariants:
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import (
-    balanced,
-    column,
-    conjunction,
-    constant,
-    constant_of,
-    is_constant,
-    is_literal,
-    mark,
-    null_test,
-    nullable_of,
-    type_of,
-)
-from dsdb.sql.bind.facts import PARAMETER
 from dsdb.sql.bind.literal_parameters import converted
-from dsdb.sql.bind.relational import Derived, Output, Quantified, Select, SubQuery, SubQueryKind
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.block_ranges import with_block_bounds
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
+    as_decided,
     cast,
     coerce,
     in_order_of,
@@ -45,13 +31,28 @@ from dsdb.sql.bind.scalars.meant_types import beside_meant
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.row_values import check_comparable, row_is_null
-from dsdb.sql.errors import (
-    DatatypeMismatchError,
-    FeatureNotSupportedError,
-    SqlSyntaxError,
-    UndefinedFunctionError,
-)
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.relational import Derived, Output, Select, SubQuery, SubQueryKind, quantified, sub_query
+from dsdb.sql.ir.scalars import (
+    ORDER_COMPARATORS,
+    And,
+    Comparator,
+    Or,
+    Parameter,
+    Scalar,
+    column,
+    comparison,
+    conjunction,
+    connected,
+    constant,
+    constant_of,
+    in_list,
+    is_constant,
+    is_literal,
+    negated,
+    null_test,
+)
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS, without_parentheses
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
@@ -60,11 +61,12 @@ from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT,
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _ASSIGNMENT = CastContext.ASSIGNMENT
+_COMPARATORS = {class_: Comparator(SYMBOLS[class_]) for class_ in COMPARISONS}
 
 
 @rule(exp.And, exp.Or)
-def _bind_connector(node: exp.Expr, binder: Binder) -> exp.Expr:
-    connector = exp.And if isinstance(node, exp.And) else exp.Or
+def _bind_connector(node: exp.Expr, binder: Binder) -> Scalar:
+    connective = And if isinstance(node, exp.And) else Or
     operands = []
     # The tree of a long chain is deep on its left side, so use a loop, not recursion.
     pending = [node]
@@ -73,21 +75,16 @@ def _bind_connector(node: exp.Expr, binder: Binder) -> exp.Expr:
         if type(operand) is type(node):
             pending += [operand.expression, operand.this]
         else:
-            operands.append(binder.bind_condition(operand, connector.__name__.upper()))
-    return balanced(connector, operands)
+            operands.append(binder.bind_condition(operand, connective.__name__.upper()))
+    return connected(connective, operands)
 
 
 @rule(exp.Not)
-def _bind_not(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_not(node: exp.Expr, binder: Binder) -> Scalar:
     return negated(binder.bind_condition(node.this, "NOT"))
 
 
-def negated(operand: exp.Expr) -> exp.Expr:
-    """Return NOT of a bound condition."""
-    return mark(exp.Not(this=operand), BOOL, nullable=nullable_of(operand))
-
-
-def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, symbol: str = "=") -> tuple[exp.Expr, exp.Expr]:
+def comparable(left: Scalar, right: Scalar, position: int | None = None, symbol: str = "=") -> tuple[Scalar, Scalar]:
     """Convert two bound operands to types that can be compared.
 
     Raises: UndefinedFunctionError, and the errors of `parse_text` for a literal.
@@ -98,30 +95,30 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
     if symbol not in ("<", "<=", ">", ">="):
         return _of_one_collation(unordered(left), unordered(right), position, symbol)
     nodes = _of_one_collation(left, right, position, symbol)
-    if any(type_of(node).is_json and is_constant(node) and '"' not in str(constant_of(node)) for node in nodes):
+    if any(node.type.is_json and is_constant(node) and '"' not in str(constant_of(node)) for node in nodes):
         return unordered(nodes[0]), unordered(nodes[1])  # the order of strings decides nothing
     left, right = in_database_order(nodes, (left, right))
     return left, right
 
 
-def _of_one_collation(left: exp.Expr, right: exp.Expr, position: int | None, symbol: str) -> tuple[exp.Expr, exp.Expr]:
+def _of_one_collation(left: Scalar, right: Scalar, position: int | None, symbol: str) -> tuple[Scalar, Scalar]:
     if not has_collation((left, right)):
         return _of_comparable_types(left, right, position, symbol)
     collation, nodes = common_collation((left, right)), _of_comparable_types(left, right, position, symbol)
     # All deterministic collations agree on what is equal.  Without a cast, the index of either operand can serve the comparison.
-    is_alike = symbol in ("=", "<>") and all(type_of(node).with_collation(collation).has_plain_equality for node in nodes)
-    left, right = nodes if is_alike and all(type_of(node).has_plain_equality for node in nodes) else in_order_of(collation, nodes)
+    is_alike = symbol in ("=", "<>") and all(node.type.with_collation(collation).has_plain_equality for node in nodes)
+    left, right = nodes if is_alike and all(node.type.has_plain_equality for node in nodes) else in_order_of(collation, nodes)
     return left, right
 
 
-def _of_comparable_types(left: exp.Expr, right: exp.Expr, position: int | None, symbol: str) -> tuple[exp.Expr, exp.Expr]:
+def _of_comparable_types(left: Scalar, right: Scalar, position: int | None, symbol: str) -> tuple[Scalar, Scalar]:
     if is_unknown(left) and is_unknown(right):
         return coerce(left, TEXT), coerce(right, TEXT)
     if is_unknown(left):
         right, left = _of_comparable_types(right, left, position, symbol)
         return left, right
     left, right = adapted_parameters((left, right))
-    one, other = type_of(left), type_of(right)
+    one, other = left.type, right.type
     if TypeName.CHAR not in (one.name, other.name):
         left, right = without_relabelling(left), without_relabelling(right)
     if is_unknown(right):
@@ -155,22 +152,20 @@ def _needs_cast(array: SqlType) -> bool:
     return array.element is not None and (array.element.definition.is_padded or array.has_spellings != array.plain.has_spellings)
 
 
-def _comparable_arrays(left: exp.Expr, right: exp.Expr, symbol: str) -> tuple[exp.Expr, exp.Expr]:
+def _comparable_arrays(left: Scalar, right: Scalar, symbol: str) -> tuple[Scalar, Scalar]:
     if is_text_list(left) != is_text_list(right):
-        left, right = (
-            (left, _coerce_unknown(right, type_of(left))) if is_text_list(right) else (_coerce_unknown(left, type_of(right)), right)
-        )
+        left, right = (left, _coerce_unknown(right, left.type)) if is_text_list(right) else (_coerce_unknown(left, right.type), right)
     (left, right), common = unify([left, right], symbol)
     if common.element is not None and common.element.definition.is_padded:
         return coerce(left, array_of(TEXT), _ASSIGNMENT), coerce(right, array_of(TEXT), _ASSIGNMENT)  # without their trailing blanks
     return left, right
 
 
-def _comparable_rows(left: exp.Expr, right: exp.Expr, position: int | None) -> tuple[exp.Expr, exp.Expr]:
+def _comparable_rows(left: Scalar, right: Scalar, position: int | None) -> tuple[Scalar, Scalar]:
     """Give two rows one type.  Unlike the items of two written rows, their fields must have the same types."""
     refuse_equality(left)
     check_comparable(left, right, position)
-    if type_of(left).row_type_id and type_of(right).row_type_id:
+    if left.type.row_type_id and right.type.row_type_id:
         return left, right
     nodes, _ = unify([left, right], "=")
     return nodes[0], nodes[1]
@@ -189,15 +184,15 @@ def _compare_alike(one: SqlType, other: SqlType) -> bool:
     return _plain(one) == _plain(other) == TEXT
 
 
-def _as_date(node: exp.Expr) -> exp.Expr:
+def _as_date(node: Scalar) -> Scalar:
     """Convert a constant TIMESTAMP at midnight to a DATE, so that a DATE column compared with it needs no cast."""
     value = constant_of(node) if is_constant(node) else None
-    if type_of(node).name is not TypeName.TIMESTAMP or not isinstance(value, int) or value % DAY_MICROSECONDS:
+    if node.type.name is not TypeName.TIMESTAMP or not isinstance(value, int) or value % DAY_MICROSECONDS:
         return node
     return constant(value // DAY_MICROSECONDS, DATE)
 
 
-def _coerce_unknown(node: exp.Expr, type_: SqlType) -> exp.Expr:
+def _coerce_unknown(node: Scalar, type_: SqlType) -> Scalar:
     """Convert an UNKNOWN operand to the other operand's type, without the modifiers, which would round or cut it."""
     if type_.element is not None:
         return coerce(node, array_of(_plain(type_.element)))
@@ -211,7 +206,7 @@ def _plain(type_: SqlType) -> SqlType:
     return TEXT if type_.is_text and type_.name not in (TypeName.CHAR, TypeName.CITEXT) else type_.plain
 
 
-def _pad_to_length(node: exp.Expr, type_: SqlType) -> exp.Expr:
+def _pad_to_length(node: Scalar, type_: SqlType) -> Scalar:
     """Pad a constant or parameter with blanks to the length of a CHAR(n), so that the column compared with it needs no cast."""
     if type_.length is None:
         return node
@@ -221,18 +216,18 @@ def _pad_to_length(node: exp.Expr, type_: SqlType) -> exp.Expr:
     return node if is_constant(node) else make_call("PADDED", [node, constant(length, INT)], None)
 
 
-def _as_char(node: exp.Expr) -> exp.Expr:
+def _as_char(node: Scalar) -> Scalar:
     """Convert a VARCHAR to CHAR, whose comparisons ignore trailing blanks.  Other types stay as they are."""
-    return cast(node, SqlType(TypeName.CHAR), explicit=False) if type_of(node).name is TypeName.VARCHAR else node
+    return cast(node, SqlType(TypeName.CHAR), explicit=False) if node.type.name is TypeName.VARCHAR else node
 
 
-def _compare_char(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:
+def _compare_char(left: Scalar, right: Scalar) -> tuple[Scalar, Scalar]:
     """Convert a CHAR and another string for comparison.  The CHAR loses its trailing blanks, a TEXT keeps them."""
-    one, other = type_of(left), type_of(right)
+    one, other = left.type, right.type
     if one.name is other.name:
-        if one.length is not None and (is_constant(right) or PARAMETER.is_on(right)):
+        if one.length is not None and (is_constant(right) or isinstance(right, Parameter)):
             return left, _pad_to_length(right, one)
-        if other.length is not None and (is_constant(left) or PARAMETER.is_on(left)):
+        if other.length is not None and (is_constant(left) or isinstance(left, Parameter)):
             return _pad_to_length(left, other), right
         return coerce(left, one.plain), coerce(right, one.plain)
     if TypeName.VARCHAR in (one.name, other.name):
@@ -242,27 +237,25 @@ def _compare_char(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:
 
 
 @rule(*COMPARISONS)
-def _bind_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_comparison(node: exp.Expr, binder: Binder) -> Scalar:
     left, right = node.this, node.expression
     if isinstance(right, exp.Any | exp.All):
         return _bind_quantified(node, binder)
     if row_of(left) is not None and row_of(right) is not None:
         return _bind_row_comparison(node, binder)
-    return compare(type(node), binder.bind(left), binder.bind(right), position_of(node))
+    return compare(_COMPARATORS[type(node)], binder.bind(left), binder.bind(right), position_of(node))
 
 
-def compare(class_: type[exp.Expr], left: exp.Expr, right: exp.Expr, position: int | None = None, *, is_bare: bool = False) -> exp.Expr:
-    """Compare two bound operands.  is_bare: the result must be a node of that class."""
-    left, right = comparable(left, right, position, SYMBOLS[class_])
-    type_, is_order = type_of(left), class_ in (exp.LT, exp.LTE, exp.GT, exp.GTE)
+def compare(operator: Comparator, left: Scalar, right: Scalar, position: int | None = None, *, is_bare: bool = False) -> Scalar:
+    """Compare two bound operands.  is_bare: the result must be a `Comparison`."""
+    left, right = comparable(left, right, position, operator)
+    type_, is_order = left.type, operator in ORDER_COMPARATORS
     if not type_.definition.has_equality or (is_order and not type_.definition.has_order_operators):
         hint = "cast the operands to jsonb" if type_.is_json else None
-        raise UndefinedFunctionError(f"operator does not exist: {type_} {SYMBOLS[class_]} {type_}", hint=hint, position=position)
+        raise UndefinedFunctionError(f"operator does not exist: {type_} {operator} {type_}", hint=hint, position=position)
     if is_order:
         refuse_order(left)
-    null_safe = class_ in (exp.NullSafeEQ, exp.NullSafeNEQ)
-    nullable = not null_safe and (nullable_of(left) or nullable_of(right))
-    bound = mark(class_(this=left, expression=right), BOOL, nullable=nullable)
+    bound = comparison(operator, left, right)
     return with_block_bounds(bound) if is_order and type_.name is TypeName.TID and not is_bare else bound
 
 
@@ -275,7 +268,7 @@ def row_of(node: exp.Expr) -> list[exp.Expr] | None:
     return None
 
 
-def _bind_row_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_row_comparison(node: exp.Expr, binder: Binder) -> Scalar:
     left, right = row_of(node.this), row_of(node.expression)
     position = position_of(node)
     if left is None or right is None:
@@ -287,138 +280,138 @@ def _bind_row_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
         raise FeatureNotSupportedError("cannot compare rows of zero length", position=position)
     pairs = [(binder.bind(one), binder.bind(other)) for one, other in zip(left, right)]
     if not isinstance(node, exp.LT | exp.LTE | exp.GT | exp.GTE):
-        same = exp.EQ if isinstance(node, exp.EQ | exp.NEQ) else exp.NullSafeEQ
+        same = Comparator.EQ if isinstance(node, exp.EQ | exp.NEQ) else Comparator.NOT_DISTINCT
         equal = conjunction([compare(same, one, other, position) for one, other in pairs]) or constant(True, BOOL)
-        return equal if isinstance(node, same) else negated(equal)
-    strict = exp.LT if isinstance(node, exp.LT | exp.LTE) else exp.GT
+        return equal if _COMPARATORS[type(node)] is same else negated(equal)
+    strict = Comparator.LT if isinstance(node, exp.LT | exp.LTE) else Comparator.GT
     # (a, b) < (c, d) is a < c OR (a = c AND b < d).  Build it from the last pair to the first.
-    result = compare(type(node), *pairs[-1], position)
+    result = compare(_COMPARATORS[type(node)], *pairs[-1], position)
     for one, other in reversed(pairs[:-1]):
-        equal = compare(exp.EQ, copy_of(one), copy_of(other), position)
-        result = balanced(exp.Or, [compare(strict, one, other, position), balanced(exp.And, [equal, result])])
+        equal = compare(Comparator.EQ, one, other, position)
+        result = connected(Or, [compare(strict, one, other, position), connected(And, [equal, result])])
     return result
 
 
-def _bind_quantified(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_quantified(node: exp.Expr, binder: Binder) -> Scalar:
     quantifier = node.expression
     inner = without_parentheses(quantifier.this)
     left = binder.bind(node.this)
     inner = as_query(inner)
     if not isinstance(inner, exp.Query | exp.Subquery):
-        return _compare_with_items(type(node), left, binder.bind(inner), position_of(node), every=isinstance(quantifier, exp.All))
+        return _compare_with_items(
+            _COMPARATORS[type(node)], left, binder.bind(inner), position_of(node), every=isinstance(quantifier, exp.All)
+        )
     kind = SubQueryKind.ALL if isinstance(quantifier, exp.All) else SubQueryKind.ANY
-    return _compare_with_query(type(node), left, kind, binder.bind_subquery(inner), position_of(node))
+    return _compare_with_query(_COMPARATORS[type(node)], left, kind, binder.bind_subquery(inner), position_of(node))
 
 
-def _compare_with_query(class_: type[exp.Expr], left: exp.Expr, kind: SubQueryKind, rows: SubQuery, position: int | None) -> exp.Expr:
+def _compare_with_query(operator: Comparator, left: Scalar, kind: SubQueryKind, rows: SubQuery, position: int | None) -> Scalar:
     """Compare a bound value with the column of a bound sub-query.  Both are converted as in a comparison of two values."""
     query, name = rows.query, rows.query.columns[0]
-    value = column(name, type_of(rows), nullable=True)
-    compared = compare(class_, left, value, position, is_bare=True)
-    left, right = compared.this, compared.expression
+    value = column(name, rows.type, nullable=True)
+    left, right = compare(operator, left, value, position, is_bare=True).operands
     if right is not value:
         query = Select((Output(f"{name}_compared", right),), Derived(query, f"of_{name}"))
-    return Quantified.of(left, class_, SubQuery.of(kind, query, type_of(right)))
+    return quantified(left, operator, sub_query(kind, query, right.type))
 
 
-def _compare_with_items(class_: type[exp.Expr], left: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
+def _compare_with_items(operator: Comparator, left: Scalar, array: Scalar, position: int | None, *, every: bool) -> Scalar:
     """Compare a bound value with the items of a bound array."""
     left, array = beside_meant((left, array))
     array = as_array(array, left)
-    if _needs_double(type_of(left), type_of(array).element or type_of(left)):
+    if _needs_double(left.type, array.type.element or left.type):
         left, array = coerce(left, DOUBLE), coerce(array, array_of(DOUBLE))
     items = items_of(array)
     if items is None:
-        element = type_of(array).element
+        element = array.type.element
         assert element is not None, array
         if is_text_list(array) and not is_unknown(left):
-            array, element = coerce(array, array_of(_plain(type_of(left)))), type_of(left)
-        return make_call(f"{SYMBOLS[class_]}{'ALL' if every else 'ANY'}", [left, array], position)
+            array, element = coerce(array, array_of(_plain(left.type))), left.type
+        return make_call(f"{operator}{'ALL' if every else 'ANY'}", [left, array], position)
     if not items:
         return constant(every, BOOL)
-    if class_ is exp.EQ and not every:
+    if operator is Comparator.EQ and not every:
         return make_in(left, items, position)
-    if class_ is exp.NEQ and every:
+    if operator is Comparator.NE and every:
         return negated(make_in(left, items, position))
-    return balanced(exp.And if every else exp.Or, [compare(class_, copy_of(left), item, position) for item in items])
+    return connected(And if every else Or, [compare(operator, left, item, position) for item in items])
 
 
 @rule(exp.Is)
-def _bind_is(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_is(node: exp.Expr, binder: Binder) -> Scalar:
     what, row = node.expression, row_of(node.this)
     if row is not None and isinstance(what, exp.Null):
         # Both forms are about all values: a row with one NULL IS neither NULL nor NOT NULL.
         parts = [_is_null(binder.bind(part)) for part in without_stars(row, binder.bind)]
         parts = list(map(negated, parts)) if node.args.get("negate") else parts
-        return balanced(exp.And, parts) if parts else constant(True, BOOL)
+        return connected(And, parts) if parts else constant(True, BOOL)
     operand = binder.bind(node.this)
     if isinstance(what, exp.Null):
-        if type_of(operand).is_row:
+        if operand.type.is_row:
             return row_is_null(operand, is_negated=bool(node.args.get("negate")))
         result = _is_null(operand)
     else:
         operand = binder.bind_condition(node.this, "IS TRUE" if what.this else "IS FALSE")
-        result = compare(exp.NullSafeEQ, operand, constant(bool(what.this), BOOL))
+        result = compare(Comparator.NOT_DISTINCT, operand, constant(bool(what.this), BOOL))
     return negated(result) if node.args.get("negate") else result
 
 
-def _is_null(operand: exp.Expr) -> exp.Expr:
+def _is_null(operand: Scalar) -> Scalar:
     return null_test(coerce(operand, TEXT) if is_unknown(operand) else operand)
 
 
 @rule(exp.In)
-def _bind_in(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_in(node: exp.Expr, binder: Binder) -> Scalar:
     query = node.args.get("query")
     if query is not None:
-        return _compare_with_query(exp.EQ, binder.bind(node.this), SubQueryKind.ANY, binder.bind_subquery(query), position_of(node))
+        return _compare_with_query(Comparator.EQ, binder.bind(node.this), SubQueryKind.ANY, binder.bind_subquery(query), position_of(node))
     if all(row_of(each) is not None for each in (node.this, *node.expressions)):
         rows = [compare_rows(node.this, item, binder) for item in node.expressions]
-        return balanced(exp.Or, rows)
+        return connected(Or, rows)
     operand = binder.bind(node.this)
     items = [binder.bind(item) for item in node.expressions]
     return make_in(operand, items, position_of(node))
 
 
-def compare_rows(left: exp.Expr, right: exp.Expr, binder: Binder) -> exp.Expr:
+def compare_rows(left: exp.Expr, right: exp.Expr, binder: Binder) -> Scalar:
     """Bind the equality of two row expressions."""
     return _bind_row_comparison(exp.EQ(this=copy_of(left), expression=copy_of(right)), binder)
 
 
-def make_in(operand: exp.Expr, items: list[exp.Expr], position: int | None) -> exp.Expr:
+def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scalar:
     """Make `operand IN (items)` from bound nodes."""
     operand, *items = beside_meant((operand, *items))
     if is_unknown(operand):
         nodes, _ = unify([operand, *items], "IN")
         operand, items = nodes[0], nodes[1:]
-    if not any(type_of(item).name is TypeName.CHAR for item in items):
+    if not any(item.type.name is TypeName.CHAR for item in items):
         operand = without_relabelling(operand)
     operand = unordered(operand)
     pairs = [comparable(operand, item, position) for item in items]
     if len(pairs) == 1:
         operand, items = pairs[0][0], [pairs[0][1]]
     elif any(left is not operand for left, _ in pairs):
-        nodes, common = unify([operand, *items], "IN")
-        if _needs_double(type_of(operand), common):
+        nodes, common = unify([operand, *map(as_decided, items)], "IN")
+        if _needs_double(operand.type, common):
             nodes = [coerce(node, DOUBLE) for node in (operand, *nodes[1:])]
         operand, items = nodes[0], nodes[1:]
     else:
         items = [item for _, item in pairs]
     refuse_equality(operand)
-    nullable = nullable_of(operand) or any(nullable_of(item) for item in items)
-    return mark(exp.In(this=operand, expressions=items), BOOL, nullable=nullable)
+    return in_list(operand, items)
 
 
 @rule(exp.Between)
-def _bind_between(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_between(node: exp.Expr, binder: Binder) -> Scalar:
     position = position_of(node)
     operand = binder.bind(node.this)
     low, high = binder.bind(node.args["low"]), binder.bind(node.args["high"])
     if is_unknown(operand) and not is_constant(operand):
         nodes, _ = unify([operand, low, high], "BETWEEN")
         operand, low, high = nodes
-    above = compare(exp.GTE, copy_of(operand), low, position)
-    below = compare(exp.LTE, copy_of(operand), high, position)
+    above = compare(Comparator.GE, operand, low, position)
+    below = compare(Comparator.LE, operand, high, position)
     if node.args.get("symmetric"):
-        swapped = [compare(exp.GTE, copy_of(operand), copy_of(high), position), compare(exp.LTE, copy_of(operand), copy_of(low), position)]
-        return balanced(exp.Or, [balanced(exp.And, [above, below]), balanced(exp.And, swapped)])
-    return balanced(exp.And, [above, below])
+        swapped = [compare(Comparator.GE, operand, high, position), compare(Comparator.LE, operand, low, position)]
+        return connected(Or, [connected(And, [above, below]), connected(And, swapped)])
+    return connected(And, [above, below])

@@ -12,11 +12,9 @@ Invariants:
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.coerce import relabelled
 from dsdb.sql.bind.scalars.collations import common_collation, present_locale
+from dsdb.sql.ir.scalars import Cast, Scalar
 from dsdb.sql.types.collation import Collation, named
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import SqlType
@@ -28,33 +26,32 @@ def database_order() -> Collation | None:
     return None if locale is None else locale.of_values
 
 
-def in_database_order(nodes: Sequence[exp.Expr], operands: Sequence[exp.Expr] = ()) -> list[exp.Expr]:
+def in_database_order(nodes: Sequence[Scalar], operands: Sequence[Scalar] = ()) -> list[Scalar]:
     """Return values that are compared with each other, with the database's order unless one has another collation.
 
     operands: the same values before they were converted, if that may have hidden a clause COLLATE.
     """
     if (order := database_order()) is None or named(common_collation(operands or nodes)) is not None:
         return list(nodes)
-    return [relabelled(node, _ordered(type_of(node), order)) for node in nodes]
+    return [relabelled(node, _ordered(node.type, order)) for node in nodes]
 
 
 def _ordered(type_: SqlType, order: Collation) -> SqlType:
     return type_.with_collation(order) if type_.is_collatable else with_default_order(type_, order)
 
 
-def sorted_value(node: exp.Expr) -> exp.Expr:
+def sorted_value(node: Scalar) -> Scalar:
     """Do the same for a value that rows are sorted by."""
     return in_database_order([node])[0]
 
 
-def unordered(node: exp.Expr) -> exp.Expr:
+def unordered(node: Scalar) -> Scalar:
     """Return a value without the database's order, for a test of equality."""
-    return node if database_order() is None else relabelled(node, with_default_order(type_of(node), None))
+    return node if database_order() is None else relabelled(node, with_default_order(node.type, None))
 
 
-def before_ordering(node: exp.Expr) -> exp.Expr:
+def before_ordering(node: Scalar) -> Scalar:
     """Return the value that `in_database_order` has made a node of; any other node as it is."""
-    if isinstance(node, exp.Cast) and (type_ := type_of(node)) != (own := type_of(node.this)) and with_default_order(type_, None) == own:
-        inner: exp.Expr = node.this
-        return inner
+    if isinstance(node, Cast) and (type_ := node.type) != (own := node.operands[0].type) and with_default_order(type_, None) == own:
+        return node.operands[0]
     return node

@@ -8,7 +8,6 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, column, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.collations import collation_of
@@ -21,8 +20,9 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.draws import DRAWN
 from dsdb.sql.functions.sessions import large_objects
 from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
+from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, case_of, column, comparison, constant, constant_of, is_constant
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of, find_all
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, named
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
@@ -35,20 +35,20 @@ _SHORT_BYTES_MAX = 126
 """In PostgreSQL's tables, values up to this length have a header of one byte."""
 
 
-def _bind_age(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_age(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     bound = [binder.bind(argument) for argument in arguments]
-    if len(bound) == 1 and type_of(bound[0]).plain != BIGINT:  # A bigint is the id of a transaction.
+    if len(bound) == 1 and bound[0].type.plain != BIGINT:  # A bigint is the id of a transaction.
         today = cast(binder.statement_value("now"), DATE, explicit=True)
-        bound.insert(0, cast(today, TIMESTAMP if type_of(bound[0]).plain == TIMESTAMP else TIMESTAMPTZ, explicit=True))
+        bound.insert(0, cast(today, TIMESTAMP if bound[0].type.plain == TIMESTAMP else TIMESTAMPTZ, explicit=True))
     return make_call("age", bound, position_of(node))
 
 
-def _bind_time_of_day(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_time_of_day(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     now = make_call("clock_timestamp", [binder.bind(argument) for argument in arguments], position_of(node))
     return make_call("to_char", [now, constant("Dy Mon DD HH24:MI:SS.US YYYY TZ", TEXT)], position_of(node))
 
 
-def _bind_random(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_random(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind random() or one of DRAWN.  After setseed() it has an effect, which statements can have, but no expressions of tables."""
     is_seeded = binder.context.bind_subquery is not None and (
         binder.context.is_seeded or any(call.name == "setseed" for call in find_all(node.root(), exp.Anonymous))
@@ -59,11 +59,11 @@ def _bind_random(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
     try:
         return make_call(DRAWN[node.name], [draw, *bound], position_of(node))
     except UndefinedFunctionError:
-        types = ", ".join([str(type_of(each)) for each in bound])
+        types = ", ".join([str(each.type) for each in bound])
         raise UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node)) from None
 
 
-def _bind_zone(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_zone(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind timezone().  With one argument, which AT LOCAL stands for, it takes the session's zone."""
     bound = list(map(binder.bind, arguments))
     if len(bound) == 1:
@@ -72,32 +72,32 @@ def _bind_zone(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp
     return make_call("timezone", bound, position_of(node))
 
 
-def _bind_merge_action(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_merge_action(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     with suppress(UndefinedColumnError, UndefinedTableError):
         if not arguments:
             return column(binder.scope.resolve((MERGE_ACTION, MERGE_ACTION), None).engine_name, TEXT, nullable=False)
     raise SqlSyntaxError("MERGE_ACTION() can only be used in the RETURNING list of a MERGE command", position=position_of(node))
 
 
-def _bind_column_size(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_column_size(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind pg_column_size(): the size in PostgreSQL without compression.  Types of varying size other than BYTEA count as their text."""
     bound = [binder.bind(argument) for argument in arguments]
     if len(bound) != 1:
         return make_call("pg_column_size", bound, position_of(node))
     value = coerce(bound[0], TEXT) if is_unknown(bound[0]) else bound[0]
-    if (length := entry_of(type_of(value)).size) > 0:
+    if (length := entry_of(value.type).size) > 0:
         size = make_call("*", [make_call("num_nonnulls", [value], None), constant(length, INT)], None)
         return make_call("nullif", [size, constant(0, INT)], None)
-    is_stored = isinstance(value, exp.Column)
-    size = make_call("octet_length", [value if type_of(value) == BYTEA else cast(with_blanks(value), TEXT, explicit=True)], None)
-    header = constant(_HEADER_BYTES, INT)
+    is_stored = isinstance(value, ColumnRef)
+    size = make_call("octet_length", [value if value.type == BYTEA else cast(with_blanks(value), TEXT, explicit=True)], None)
+    header: Scalar = constant(_HEADER_BYTES, INT)
     if is_stored:
-        is_short = mark(exp.LTE(this=copy_of(size), expression=constant(_SHORT_BYTES_MAX, INT)), BOOL)
+        is_short = comparison(Comparator.LE, size, constant(_SHORT_BYTES_MAX, INT))
         header = case_of([(is_short, constant(1, INT))], header, INT)
     return make_call("+", [size, header], None)
 
 
-def _bind_collation_for(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_collation_for(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind pg_collation_for(): the name of an expression's collation, or NULL if it has none."""
     bound, names = [binder.bind(argument) for argument in arguments], binder.context.names
     if len(bound) != 1:
@@ -105,24 +105,24 @@ def _bind_collation_for(node: exp.Expr, arguments: list[exp.Expr], binder: Binde
     found = named(collation_of(bound[0]))
     if is_unknown(bound[0]) or found == INDETERMINATE:
         return constant(None, TEXT)
-    if not type_of(bound[0]).is_collatable:
-        raise DatatypeMismatchError(f"collations are not supported by type {type_of(bound[0])}", position=position_of(node))
+    if not bound[0].type.is_collatable:
+        raise DatatypeMismatchError(f"collations are not supported by type {bound[0].type}", position=position_of(node))
     parts = (str(found or DEFAULT_NAME),) if found is None or names is None else names.collation_parts(found)
     # The argument stays, because an aggregate in it changes the number of rows.
     is_computed = make_call("starts_with", [make_call("pg_typeof", [collated(bound[0], None)], None), constant("", TEXT)], None)
     name = constant(".".join(map(quoted_name, parts)), TEXT)
-    return case_of([(is_computed, name)], copy_of(name), TEXT)
+    return case_of([(is_computed, name)], name, TEXT)
 
 
-def _bind_quoting(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_quoting(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind quote_literal() or quote_nullable(), which cast a value of any type to text."""
     return make_call(str(node.this), [coerce(binder.bind(each), TEXT, CastContext.ASSIGNMENT) for each in arguments], position_of(node))
 
 
-def _bind_trigram_limit(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_trigram_limit(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind show_limit() and set_limit() of pg_trgm, which read and change a setting."""
     bound, name = [binder.bind(argument) for argument in arguments], constant(SIMILARITY_THRESHOLD, TEXT)
-    if len(bound) != (node.name == "set_limit") or not all(is_unknown(each) or type_of(each).is_numeric for each in bound):
+    if len(bound) != (node.name == "set_limit") or not all(is_unknown(each) or each.type.is_numeric for each in bound):
         return make_call(node.name, bound, position_of(node))
     if not bound:
         return cast(make_call("current_setting", [name], None), REAL, explicit=True)
@@ -130,7 +130,7 @@ def _bind_trigram_limit(node: exp.Expr, arguments: list[exp.Expr], binder: Binde
     return cast(make_call("set_config", [name, value, constant(False, BOOL)], position_of(node)), REAL, explicit=True)
 
 
-def _bind_sleep(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_sleep(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind pg_sleep_for() or pg_sleep_until()."""
     bound, position = [binder.bind(argument) for argument in arguments], position_of(node)
     if len(bound) != 1:
@@ -141,7 +141,7 @@ def _bind_sleep(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> ex
     return make_call("pg_sleep", [make_call("-", list(map(_seconds, moments)), position)], position)
 
 
-def _bind_description(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_description(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind obj_description().  The comments on large objects are in rows, so their look-up must be awaited."""
     bound, position = [binder.bind(argument) for argument in arguments], position_of(node)
     if len(bound) == 2 and is_constant(bound[1]) and constant_of(bound[1]) == "pg_largeobject":
@@ -149,11 +149,11 @@ def _bind_description(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
     return make_call(node.name, bound, position)
 
 
-def _seconds(time: exp.Expr) -> exp.Expr:
+def _seconds(time: Scalar) -> Scalar:
     return make_call("date_part", [constant("epoch", TEXT), time], None)
 
 
-DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
+DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "age": _bind_age,
     "timeofday": _bind_time_of_day,
     **dict.fromkeys(DRAWN, _bind_random),

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import TESTED, call_by_key, case_of, column, constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce
 from dsdb.sql.bind.scalars.conditions import compare
@@ -19,8 +18,8 @@ from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, InformationDomain
 from dsdb.sql.errors import SqlError, UndefinedFunctionError
 from dsdb.sql.functions.domains import RULE, TESTED_VALUE
+from dsdb.sql.ir.scalars import TESTED, Comparator, Or, Scalar, call_by_key, case_of, column, connected, constant
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.pg_lsn import PG_LSN
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, NAME, OID, TEXT, TIMESTAMPTZ, SqlType, array_of, row_of
 
@@ -66,12 +65,12 @@ _TRUE_FIELDS = {"_pg_truetypid": ("atttypid", "typbasetype"), "_pg_truetypmod": 
 """The column of pg_attribute that each function returns, and the one of pg_type that takes its place for a domain."""
 
 
-def _no_such_function(node: exp.Expr, arguments: Sequence[exp.Expr]) -> SqlError:
-    types = ", ".join([str(type_of(argument)) for argument in arguments])
+def _no_such_function(node: exp.Expr, arguments: Sequence[Scalar]) -> SqlError:
+    types = ", ".join([str(argument.type) for argument in arguments])
     return UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node))
 
 
-def _call(node: exp.Expr, arguments: list[exp.Expr], function: str, *more: str) -> exp.Expr:
+def _call(node: exp.Expr, arguments: list[Scalar], function: str, *more: str) -> Scalar:
     """Make the call that stands for a parsed one.  Errors name that one."""
     try:
         return make_call(function, [*arguments, *[constant(text, TEXT) for text in more]], position_of(node))
@@ -79,50 +78,50 @@ def _call(node: exp.Expr, arguments: list[exp.Expr], function: str, *more: str) 
         raise _no_such_function(node, arguments) from None
 
 
-def _bind_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     function, fields = _ROWS[node.name]
     texts = _call(node, list(map(binder.bind, arguments)), function)
-    items = [make_call("SUBSCRIPT", [copy_of(texts), constant(at + 1, INT)], None) for at in range(len(fields))]
+    items = [make_call("SUBSCRIPT", [texts, constant(at + 1, INT)], None) for at in range(len(fields))]
     values = [item if type_ == TEXT else cast(item, type_, explicit=True) for item, type_ in zip(items, fields.values())]
     return make_row(values, row_of(list(fields), fields.values()))
 
 
-def _bind_slot_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_slot_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     function, fields = _SLOT_ROWS[node.name]
     row = row_of(list(fields), fields.values())
     return cast(_call(node, list(map(binder.bind, arguments)), function), row, explicit=True)
 
 
-def _bind_renamed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_renamed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     return _call(node, list(map(binder.bind, arguments)), *_RENAMED[node.name])
 
 
-def _bind_true_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_true_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     rows, (own, of_domain) = list(map(binder.bind, arguments)), _TRUE_FIELDS[node.name]
 
-    def field(side: int, name: str) -> exp.Expr:
-        if len(rows) != 2 or (place := place_of_field(type_of(rows[side]), name, position_of(node))) is None:
+    def field(side: int, name: str) -> Scalar:
+        if len(rows) != 2 or (place := place_of_field(rows[side].type, name, position_of(node))) is None:
             raise _no_such_function(node, rows)
-        return field_of(copy_of(rows[side]), place)
+        return field_of(rows[side], place)
 
-    is_domain = compare(exp.EQ, coerce(field(1, "typtype"), TEXT), constant("d", TEXT))
-    return case_of([(is_domain, field(1, of_domain))], field(0, own), type_of(field(0, own)))
+    is_domain = compare(Comparator.EQ, coerce(field(1, "typtype"), TEXT), constant("d", TEXT))
+    return case_of([(is_domain, field(1, of_domain))], field(0, own), field(0, own).type)
 
 
-def with_information_check(value: exp.Expr, domain: InformationDomain) -> exp.Expr:
+def with_information_check(value: Scalar, domain: InformationDomain) -> Scalar:
     """Make a value of its base pass the constraint of cardinal_number or yes_or_no."""
     tested = column(TESTED, domain.base, nullable=True)
     if domain.base.is_integer:
-        holds = compare(exp.GTE, tested, constant(0, INT))
+        holds = compare(Comparator.GE, tested, constant(0, INT))
     else:
-        yes, no = [compare(exp.EQ, copy_of(tested), constant(word, TEXT)) for word in ("YES", "NO")]
-        holds = mark(exp.Or(this=yes, expression=no), BOOL)
+        yes, no = [compare(Comparator.EQ, tested, constant(word, TEXT)) for word in ("YES", "NO")]
+        holds = connected(Or, [yes, no])
     message = f'value for domain {INFORMATION_SCHEMA}.{domain.name} violates check constraint "{domain.constraint}"'
     texts = [constant(text, TEXT) for text in (INFORMATION_SCHEMA, domain.name, domain.constraint, message)]
     return with_test(TESTED_VALUE, value, call_by_key(RULE, [holds, *texts], BOOL, nullable=False), domain.base)
 
 
-OBJECT_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
+OBJECT_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     **dict.fromkeys(_ROWS, _bind_row),
     **dict.fromkeys(_SLOT_ROWS, _bind_slot_row),
     **dict.fromkeys(_RENAMED, _bind_renamed),

@@ -2,7 +2,7 @@
 
     x::positive     ─▶    DOMAIN_VALUE(x)    with the test    DOMAIN_RULE(tested > 0, …) AND …
 
-The test is a fact of the node, where planners do not see it, so `x` is computed once.  Only a test that must be awaited, because it calls
+The test is a field of the call, where planners do not see it, so `x` is computed once.  Only a test that must be awaited, because it calls
 a routine, is written into the tree, with a copy of `x` for each use of the value.
 
 Invariants:
@@ -17,25 +17,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Protocol
 
-from sqlglot import exp
+import msgspec
 
-from dsdb.sql.bind.bound import (
-    TESTED,
-    call_by_key,
-    call_of,
-    case_of,
-    column,
-    column_of,
-    conjunction,
-    conjuncts_of,
-    constant,
-    mark,
-    null_test,
-    nullable_of,
-    type_of,
-)
-from dsdb.sql.bind.facts import DOMAIN_TEST, IS_CHECKED
-from dsdb.sql.bind.rewriting import is_effect, is_volatile, rewritten
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import DomainDescriptor
@@ -43,7 +26,24 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.errors import FeatureNotSupportedError, StatementTooComplexError
 from dsdb.sql.functions.domains import RULE, TESTED_ITEMS, TESTED_VALUE
-from dsdb.sql.parse.trees import copy_of, find_all, walk
+from dsdb.sql.ir.properties import is_effect, is_volatile
+from dsdb.sql.ir.rewriting import nodes_in, rewritten
+from dsdb.sql.ir.scalars import (
+    TESTED,
+    Parameter,
+    Scalar,
+    call_by_key,
+    call_of,
+    case_of,
+    coalesce_of,
+    column,
+    column_of,
+    conjunction,
+    conjuncts_of,
+    constant,
+    negated,
+    null_test,
+)
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
 
@@ -54,10 +54,10 @@ class DomainBinder(Protocol):
     catalog: Catalog
     names: Names
 
-    def bind_domain_check(self, text: str, value: SqlType) -> exp.Expr:
+    def bind_domain_check(self, text: str, value: SqlType) -> Scalar:
         """Bind the stored text of a constraint, in which the value is the column TESTED of a type."""
 
-    def computed(self, bound: exp.Expr) -> exp.Expr:
+    def computed(self, bound: Scalar) -> Scalar:
         """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
 
 
@@ -75,21 +75,21 @@ def checking_domains(binder: DomainBinder) -> Iterator[None]:
         _binder.reset(token)
 
 
-def checked(node: exp.Expr, type_: SqlType) -> exp.Expr:
+def checked(node: Scalar, type_: SqlType) -> Scalar:
     """Make a node of a type's base one of the type, which has domains.  Raises FeatureNotSupportedError."""
     binder = _binder.get()
     test = None if binder is None else bind_test(type_, binder, is_for_engine=True)
     if test is None:
-        return IS_CHECKED.put(mark(node, type_, nullable=nullable_of(node)))
+        return msgspec.structs.replace(node.with_type(type_, nullable=node.is_nullable), is_checked=True)
     if not _is_awaited(test):
-        return IS_CHECKED.put(with_test(TESTED_VALUE, node, test, type_))
-    if any(map(is_volatile, walk(node))):
+        return msgspec.structs.replace(with_test(TESTED_VALUE, node, test, type_), is_checked=True)
+    if any(map(is_volatile, nodes_in(node))):
         message = f"a volatile expression cannot be converted to {type_}, whose constraint calls a function of a user"
         raise FeatureNotSupportedError(message, hint="Compute it in a sub-query in FROM, or in a variable.")
     return case_of([(with_value(test, node), node)], constant(None, type_), type_)
 
 
-def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = False) -> exp.Expr | None:
+def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = False) -> Scalar | None:
     """Return the test of all domains in a type, for the column TESTED; None if they have no constraints.
 
     is_for_engine: it becomes part of a query, which the engine may run.  Raises FeatureNotSupportedError.
@@ -105,13 +105,13 @@ def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = Fal
         return None if test is None else with_test(TESTED_ITEMS, value, binder.computed(test), type_)
     fields = () if type_.fields is None else type_.fields.types
     tests = [(at, bind_test(field, binder, is_for_engine=is_for_engine)) for at, field in enumerate(fields) if field.has_domain]
-    of_fields = conjunction([with_value(test, field_of(copy_of(value), at)) for at, test in tests if test is not None])
+    of_fields = conjunction([with_value(test, field_of(value, at)) for at, test in tests if test is not None])
     if of_fields is None:
         return None
-    return case_of([(null_test(copy_of(value)), constant(True, BOOL))], of_fields, BOOL, nullable=False)
+    return case_of([(null_test(value), constant(True, BOOL))], of_fields, BOOL, nullable=False)
 
 
-def rules_for(type_: SqlType, value: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]]:
+def rules_for(type_: SqlType, value: Scalar) -> list[tuple[Scalar, Scalar]]:
     """Return the constraints of a domain for a bound value, each as a condition that is not NULL, with the call that raises its error.
 
     Raises FeatureNotSupportedError for domains within arrays and rows, whose tests can only raise errors.
@@ -121,28 +121,27 @@ def rules_for(type_: SqlType, value: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]
     rules = conjuncts_of(None if test is None else with_value(test, value))
     if any(call_of(each) != RULE for each in rules):
         raise FeatureNotSupportedError(f"errors of the domains within {type_} cannot be caught")
-    truths = [exp.Coalesce(this=copy_of(each.expressions[0]), expressions=[constant(True, BOOL)]) for each in rules]
-    return [(mark(truth, BOOL, nullable=False), each) for truth, each in zip(truths, rules)]
+    return [(coalesce_of([each.operands[0], constant(True, BOOL)], BOOL), each) for each in rules]
 
 
-def with_value(test: exp.Expr, value: exp.Expr) -> exp.Expr:
+def with_value(test: Scalar, value: Scalar) -> Scalar:
     """Return a test for a bound expression."""
 
-    def replaced(node: exp.Expr) -> exp.Expr | None:
+    def replaced(node: Scalar) -> Scalar | None:
         if column_of(node) != TESTED:
             return None
-        return mark(copy_of(value), type_of(value).with_collation(type_of(node).item_collation), nullable=nullable_of(value))
+        return value.with_type(value.type.with_collation(node.type.item_collation), nullable=value.is_nullable)
 
-    return copy_of(rewritten(test, replaced))
+    return rewritten(test, replaced)
 
 
-def _rules(type_: SqlType, value: exp.Expr, binder: DomainBinder, is_for_engine: bool) -> Iterator[exp.Expr]:
+def _rules(type_: SqlType, value: Scalar, binder: DomainBinder, is_for_engine: bool) -> Iterator[Scalar]:
     """Yield the tests of a domain.  Errors name it, whichever domain below it has the constraint."""
     domains = domains_of(type_, binder.catalog)
     schema = binder.catalog.schema_by_id(domains[0].schema_id)
     name = ".".join(map(quoted_name, binder.names.type_parts(type_)))
 
-    def rule(holds: exp.Expr, constraint: str, message: str) -> exp.Expr:
+    def rule(holds: Scalar, constraint: str, message: str) -> Scalar:
         texts = (PUBLIC_SCHEMA if schema is None else schema.name, domains[0].name, constraint, message)
         arguments = [holds, *[constant(text, TEXT) for text in texts]]
         return call_by_key(RULE, arguments, BOOL, nullable=False)
@@ -150,14 +149,14 @@ def _rules(type_: SqlType, value: exp.Expr, binder: DomainBinder, is_for_engine:
     if domains[-1].base.has_domain and (of_parts := bind_test(domains[-1].base, binder, is_for_engine=is_for_engine)) is not None:
         yield of_parts
     if any(domain.is_required for domain in domains):
-        yield rule(mark(exp.Not(this=null_test(copy_of(value))), BOOL, nullable=False), "", f"domain {name} does not allow null values")
+        yield rule(negated(null_test(value)), "", f"domain {name} does not allow null values")
     for domain in reversed(domains):
         for check in domain.checks:
             holds = _bound_check(domain, check.expression, binder)
             yield rule(holds, check.name, f'value for domain {name} violates check constraint "{check.name}"')
 
 
-def _bound_check(domain: DomainDescriptor, text: str, binder: DomainBinder) -> exp.Expr:
+def _bound_check(domain: DomainDescriptor, text: str, binder: DomainBinder) -> Scalar:
     """Bind a constraint.  Raises StatementTooComplexError if it converts a value to its own domain, which would never end."""
     if domain.type_id in _checking.get():
         raise StatementTooComplexError("stack depth limit exceeded", detail=f"A constraint of domain {domain.name} uses that domain.")
@@ -168,15 +167,20 @@ def _bound_check(domain: DomainDescriptor, text: str, binder: DomainBinder) -> e
         _checking.reset(token)
 
 
-def _is_awaited(test: exp.Expr) -> bool:
-    return any(map(is_effect, walk(test)))
+def _is_awaited(test: Scalar) -> bool:
+    return any(map(is_effect, nodes_in(test)))
 
 
-def with_test(key: str, node: exp.Expr, test: exp.Expr, type_: SqlType) -> exp.Expr:
+def with_test(key: str, node: Scalar, test: Scalar, type_: SqlType) -> Scalar:
     """Make a node with a test.  The parameters in the test, such as the time of now(), become arguments, where planners find them."""
     arguments = [node, constant(str(type_), TEXT)]
-    for parameter in list(find_all(test, exp.Parameter)):
-        arguments.append(copy_of(parameter))
-        parameter.replace(column(f"{TESTED}{len(arguments) - 2}", type_of(parameter), nullable=True))
-    made = call_by_key(key, arguments, type_ if key == TESTED_VALUE else BOOL, nullable=key == TESTED_VALUE and nullable_of(node))
-    return DOMAIN_TEST.set(made, test)
+
+    def passed(part: Scalar) -> Scalar | None:
+        if not isinstance(part, Parameter):
+            return None
+        arguments.append(part)
+        return column(f"{TESTED}{len(arguments) - 2}", part.type, nullable=True)
+
+    test = rewritten(test, passed)
+    made = call_by_key(key, arguments, type_ if key == TESTED_VALUE else BOOL, nullable=key == TESTED_VALUE and node.is_nullable)
+    return msgspec.structs.replace(made, domain_test=test)

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from dsdb.sql.bind.bound import Scalar, declared_type, mark, type_of
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -11,6 +10,7 @@ from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_parser, text_printer
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.builtin.hstore import HSTORE, from_items, pairs_of
 from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import SqlType
@@ -18,31 +18,31 @@ from dsdb.sql.types.sql_type import SqlType
 
 def constructed_hstore(arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make hstore(…) of bound arguments.  For one text it is a cast.  Raises SqlErrors."""
-    if len(arguments) != 1 or type_of(arguments[0]).is_array:
+    if len(arguments) != 1 or arguments[0].type.is_array:
         return make_call("hstore", arguments, position)
-    type_ = type_of(arguments[0])
+    type_ = arguments[0].type
     if type_.is_row:
         # The outer row is never NULL, so the function also sees a NULL row, whose fields it lists.
-        return mark(formatted_call("HSTORE_OF_ROW", make_row(arguments), HSTORE), HSTORE)
+        return formatted_call("HSTORE_OF_ROW", make_row(arguments), HSTORE).with_type(HSTORE)
     is_cast = type_.is_unknown or type_.is_text or type_ == HSTORE
     return coerce(arguments[0], HSTORE, CastContext.EXPLICIT) if is_cast else make_call("hstore", arguments, position)
 
 
 def populated_row(arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make populate_record(…) of bound arguments.  Raises SqlErrors."""
-    if len(arguments) != 2 or not (is_unknown(arguments[1]) or type_of(arguments[1]) == HSTORE):
-        types = ", ".join([str(type_of(argument)) for argument in arguments])
+    if len(arguments) != 2 or not (is_unknown(arguments[1]) or arguments[1].type == HSTORE):
+        types = ", ".join([str(argument.type) for argument in arguments])
         raise UndefinedFunctionError(
             f"function populate_record({types}) does not exist", hint="It takes a row and hstore.", position=position
         )
-    type_, declared = type_of(arguments[0]), declared_type(arguments[0])
+    type_, declared = arguments[0].type, arguments[0].declared_type
     if not type_.is_row:
         raise DatatypeMismatchError("first argument must be a rowtype", position=position)
     if type_.fields is None:
         raise FeatureNotSupportedError(
             "populate_record needs a row of known fields", hint="Cast it to a composite type.", position=position
         )
-    row = mark(formatted_call("ROW_OF_HSTORE", make_row([arguments[0], coerce(arguments[1], HSTORE)]), type_), type_)
+    row = formatted_call("ROW_OF_HSTORE", make_row([arguments[0], coerce(arguments[1], HSTORE)]), type_).with_type(type_)
     return checked(row, declared) if declared.has_domain else row
 
 

@@ -9,13 +9,17 @@ The results are parsed trees.
 
 from collections.abc import Sequence
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.facts import IS_BUILT_IN, IS_DIRECT
+from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.errors import UndefinedFunctionError
+from dsdb.sql.ir.relational import SubQuery
+from dsdb.sql.ir.rewriting import with_scalars_rewritten
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import parse_type, position_of
-from dsdb.sql.parse.trees import copy_of, walk
+from dsdb.sql.parse.trees import copy_of
 
 _NAMES = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
 
@@ -25,11 +29,13 @@ class DirectArgument(exp.Expression, exp.Func):
 
 
 @rule(DirectArgument)
-def _bind_direct(node: exp.Expr, binder: Binder) -> exp.Expr:
-    bound = binder.bind(node.this)
-    for part in walk(bound):
-        IS_DIRECT.put(part)
-    return bound
+def _bind_direct(node: exp.Expr, binder: Binder) -> Scalar:
+    def direct(part: Scalar) -> Scalar:
+        if isinstance(part, SubQuery):
+            part = part.with_query(with_scalars_rewritten(part.query, direct))
+        return msgspec.structs.replace(part.with_operands(list(map(direct, part.operands))), is_direct=True)
+
+    return direct(binder.bind(node.this))
 
 
 def is_hypothetical(node: exp.Expr) -> bool:

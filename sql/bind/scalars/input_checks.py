@@ -11,10 +11,8 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, is_literal, mark, null_test, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
-from dsdb.sql.bind.scalars.conditions import negated
 from dsdb.sql.bind.scalars.domains import rules_for
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
@@ -25,8 +23,9 @@ from dsdb.sql.catalog.code.named_types import id_of_type, types_within
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedFunctionError, UndefinedObjectError
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.rows.general import define_of_rows
+from dsdb.sql.ir.scalars import Scalar, case_of, constant, constant_of, is_constant, is_literal, negated, null_test
 from dsdb.sql.parse.parser import parse_type, position_of
-from dsdb.sql.parse.trees import copy_of, without_positions
+from dsdb.sql.parse.trees import without_positions
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, row_of
 from dsdb.sql.types.times.clock import read_by_clock
 from dsdb.sql.types.times.time_zone import UTC
@@ -81,25 +80,25 @@ define_formatted("INPUT_ERROR", _checking)
 define_of_rows("INPUT_IS_VALID(each) -> bool", lambda *_: lambda error: error[0] is None)
 
 
-def bind_error_info(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+def bind_error_info(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Scalar:
     """Bind pg_input_error_info(): a row whose fields are NULL if the text is valid."""
     bound = list(map(binder.bind, arguments))
-    if len(bound) != 2 or not all(is_unknown(each) or type_of(each).is_text for each in bound):
-        types = ", ".join([str(type_of(each)) for each in bound])
+    if len(bound) != 2 or not all(is_unknown(each) or each.type.is_text for each in bound):
+        types = ", ".join([str(each.type) for each in bound])
         raise UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node))
     note_since(4)
     (text, name), type_ = [coerce(each, TEXT) for each in bound], TEXT
     if is_constant(name) and constant_of(name) not in (None, _JSON_PATH):
         type_, name = _named_type(str(constant_of(name)), binder), constant("", TEXT)
     given = make_row([text, name, constant(None, type_.base)], row_of(("text", "name", "type"), (TEXT, TEXT, type_.base)))
-    found = mark(formatted_call("INPUT_ERROR", given, _ERROR), _ERROR)
+    found = formatted_call("INPUT_ERROR", given, _ERROR).with_type(_ERROR)
     if not type_.has_domain:
         return found
     # A constant is converted while it is bound, whichever branch it stands in.
-    hidden = make_call("||", [copy_of(text), constant("", TEXT)], None) if is_literal(text) or is_constant(text) else copy_of(text)
-    branches = [(null_test(copy_of(text)), constant(None, _ERROR)), (negated(_is_valid(found)), copy_of(found))]
+    hidden = make_call("||", [text, constant("", TEXT)], None) if is_literal(text) or is_constant(text) else text
+    branches: list[tuple[Scalar, Scalar]] = [(null_test(text), constant(None, _ERROR)), (negated(_is_valid(found)), found)]
     for holds, rule in rules_for(type_, cast(hidden, type_.base, explicit=False)):
-        constraint, message = map(constant_of, rule.expressions[-2:])
+        constraint, message = map(constant_of, rule.operands[-2:])
         branches.append((negated(holds), constant((message, None, None, "23514" if constraint else "23502"), _ERROR)))
     return case_of(branches, constant((None,) * len(_FIELDS), _ERROR), _ERROR)
 
@@ -112,10 +111,10 @@ def _named_type(name: str, binder: Binder) -> SqlType:
     return type_
 
 
-def _is_valid(error: exp.Expr) -> exp.Expr:
-    return null_test(field_of(copy_of(error), 0))
+def _is_valid(error: Scalar) -> Scalar:
+    return null_test(field_of(error, 0))
 
 
-def bind_is_valid(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+def bind_is_valid(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Scalar:
     """Bind pg_input_is_valid()."""
-    return mark(make_call("INPUT_IS_VALID", [bind_error_info(node, arguments, binder)], position_of(node)), BOOL)
+    return make_call("INPUT_IS_VALID", [bind_error_info(node, arguments, binder)], position_of(node)).with_type(BOOL)

@@ -15,7 +15,6 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, is_unknown, refuse_equality, with_blanks
 from dsdb.sql.bind.scalars.database_order import sorted_value
@@ -25,6 +24,7 @@ from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_ca
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.json.building import OTHER_NULLS, PIECES, json_array
+from dsdb.sql.ir.scalars import Scalar, case_of, coalesce_of, constant, constant_of, is_constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.json_text import quoted
 from dsdb.sql.types.record_format import row_function
@@ -33,30 +33,30 @@ from dsdb.sql.types.sql_type import INT, JSON, JSONB, TEXT, RowFields, SqlType, 
 _TIMES = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
 
 
-def _text(text: str) -> exp.Expr:
+def _text(text: str) -> Scalar:
     return constant(text, TEXT)
 
 
-def or_null(piece: exp.Expr) -> exp.Expr:
+def or_null(piece: Scalar) -> Scalar:
     """Return a piece that is null of JSON in place of NULL."""
     if is_constant(piece):
         return _text("null") if constant_of(piece) is None else piece
     # Also where no operand is NULL: a[9] is NULL all the same, and so is a key of ROLLUP.  A missing piece would make invalid JSON.
-    return mark(exp.Coalesce(this=piece, expressions=[_text("null")]), TEXT, nullable=False)
+    return coalesce_of([piece, _text("null")], TEXT)
 
 
-def joined(parts: Sequence[exp.Expr]) -> exp.Expr:
+def joined(parts: Sequence[Scalar]) -> Scalar:
     """Concatenate texts, of which NULLs count as empty."""
     return make_call("concat", parts, None)
 
 
-def _separated(parts: Sequence[exp.Expr], separator: str) -> list[exp.Expr]:
+def _separated(parts: Sequence[Scalar], separator: str) -> list[Scalar]:
     return [part for place, each in enumerate(parts) for part in ((_text(separator), each) if place else (each,))]
 
 
-def _piece_of_rows(value: exp.Expr) -> exp.Expr:
+def _piece_of_rows(value: Scalar) -> Scalar:
     """Return the JSON text of a bound row, or of an array of rows.  A row that is written out is not built."""
-    fields, items = type_of(value).fields, items_of_row(value)
+    fields, items = value.type.fields, items_of_row(value)
     if fields is not None and items is not None:
         return _row(list(zip(fields.names, map(piece_of, items))))
     if (outer := joined_row(value)) is not None:
@@ -85,16 +85,16 @@ def _json_object(fields: RowFields, pieces: Sequence[str | None]) -> str:
 define_formatted("ROW_JSON", lambda type_, _: json_writer(type_))
 
 
-def _row(pieces: Sequence[tuple[str, exp.Expr]]) -> exp.Expr:
+def _row(pieces: Sequence[tuple[str, Scalar]]) -> Scalar:
     parts = [part for name, piece in pieces for part in (_text(f",{quoted(name)}:"), or_null(piece))]
     parts[:1] = [_text("{" + str(constant_of(parts[0]))[1:])] if parts else [_text("{")]
     return joined([*parts, _text("}")])
 
 
-def piece_of(value: exp.Expr) -> exp.Expr:
+def piece_of(value: Scalar) -> Scalar:
     """Return the JSON text of a bound value, by its type."""
     value = coerce(value, TEXT) if is_unknown(value) else without_longer_cast(with_blanks(value))
-    type_ = type_of(value)
+    type_ = value.type
     if (type_.element or type_).is_row:
         return _piece_of_rows(value)
     with _in_style_of(type_.element or type_):
@@ -120,27 +120,27 @@ def _piece_function(type_: SqlType) -> str:
     return "JSON_NUMBER" if type_.is_numeric else "JSON_TIME" if type_.name in _TIMES else "JSON_STRING"
 
 
-def _built(node: exp.Expr, text: exp.Expr) -> exp.Expr:
+def _built(node: exp.Expr, text: Scalar) -> Scalar:
     """Return a JSON text as the type that the function of a call returns.  JSONB is put into its form."""
     return cast(text, JSONB, explicit=True) if "jsonb" in str(node.this) else make_call("AS_JSON", [text], None)
 
 
-def _bind_value(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_value(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     has_lines = len(arguments) == 2 and str(node.this) in ("row_to_json", "array_to_json")
     if len(arguments) != 1 and not has_lines:
         raise FeatureNotSupportedError(f"{node.this} takes one argument", position=position_of(node))
     value = binder.bind(arguments[0])
-    if str(node.this) == "row_to_json" and not type_of(value).is_row and not is_unknown(value):
-        raise UndefinedFunctionError(f"function row_to_json({type_of(value)}) does not exist", position=position_of(node))
+    if str(node.this) == "row_to_json" and not value.type.is_row and not is_unknown(value):
+        raise UndefinedFunctionError(f"function row_to_json({value.type}) does not exist", position=position_of(node))
     return _built(node, make_call("JSON_LINES", [piece_of(value), binder.bind(arguments[1])], None) if has_lines else piece_of(value))
 
 
-def _bind_array(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_array(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     pieces = [or_null(piece_of(binder.bind(argument))) for argument in arguments]
     return _built(node, joined([_text("["), *_separated(pieces, ", "), _text("]")]))
 
 
-def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if len(arguments) % 2:
         raise InvalidParameterError(
             "argument list must have even number of elements",
@@ -154,19 +154,19 @@ def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
     return _built(node, joined([_text("{"), *_separated(members, ", "), _text("}")]))
 
 
-def key_of(raw: exp.Expr, binder: Binder, place: int | None) -> exp.Expr:
+def key_of(raw: exp.Expr, binder: Binder, place: int | None) -> Scalar:
     """Return the JSON text of an object's key, which must not be NULL.  place: among the arguments of a call, for the error."""
     value = with_blanks(binder.bind(raw))
-    if type_of(value).is_row or type_of(value).is_array or type_of(value).is_json:
+    if value.type.is_row or value.type.is_array or value.type.is_json:
         raise InvalidParameterError("key value must be scalar, not array, composite, or json", position=position_of(raw))
-    if type_of(value).name in _TIMES:
+    if value.type.name in _TIMES:
         value = make_call("JSON_AS_TEXT", [make_call("AS_JSON", [piece_of(value)], None)], None)
     return make_call(
         "JSON_KEY", [coerce(value, TEXT, CastContext.ASSIGNMENT), constant(-1 if place is None else place, INT)], position_of(raw)
     )
 
 
-def _bind_path(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_path(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind json_extract_path(value, step, …), which follows one step after the other."""
     if not arguments:
         raise SqlSyntaxError(f"{node.this} takes a value and a path", position=position_of(node))
@@ -177,7 +177,7 @@ def _bind_path(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp
     return make_call("JSON_AS_TEXT", [found], None) if name != str(node.this) else found
 
 
-JSON_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
+JSON_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     **dict.fromkeys(("to_json", "to_jsonb", "row_to_json", "array_to_json"), _bind_value),
     **dict.fromkeys(("json_build_array", "jsonb_build_array"), _bind_array),
     **dict.fromkeys(("json_build_object", "jsonb_build_object"), _bind_object),
@@ -189,8 +189,8 @@ JSON_AGGREGATES = frozenset({"json_agg", "jsonb_agg", "json_object_agg", "jsonb_
 
 
 def distinct_aggregate(
-    name: str, arguments: Sequence[exp.Expr], order: exp.Expr | None, pieces: Sequence[exp.Expr], binder: Binder
-) -> exp.Expr:
+    name: str, arguments: Sequence[exp.Expr], order: exp.Expr | None, pieces: Sequence[Scalar], binder: Binder
+) -> Scalar:
     """Bind json_agg(DISTINCT value [ORDER BY value]), whose values are sorted.  pieces: that of a value, and the separator."""
     items = [] if order is None else order.expressions
     if "object" in name or len(arguments) != 1 or any(item.this != arguments[0] for item in items):
@@ -202,7 +202,7 @@ def distinct_aggregate(
     return make_call(name, [*pieces, value, _text(direction)], None)
 
 
-def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder, key_place: int | None = 0) -> list[exp.Expr]:
+def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder, key_place: int | None = 0) -> list[Scalar]:
     """Return the arguments with which the engine builds the JSON of an aggregate: a piece, and what separates pieces."""
     if "object" in name:
         if len(arguments) != 2:
@@ -211,5 +211,5 @@ def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder, k
     if len(arguments) != 1:
         raise SqlSyntaxError(f"{name} takes one argument")
     value = binder.bind(arguments[0])
-    is_structured = type_of(value).is_row or type_of(value).is_array
+    is_structured = value.type.is_row or value.type.is_array
     return [or_null(piece_of(value)), _text(", \n " if is_structured else ", ")]

@@ -12,11 +12,10 @@ from functools import partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, mark, type_of
 from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.scalars.arrays import as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, to_domain, with_blanks
+from dsdb.sql.bind.scalars.coerce import as_decided, cast, coerce, is_unknown, to_domain, with_blanks
 from dsdb.sql.bind.scalars.json_building import aggregate_pieces, joined, key_of, or_null, piece_of
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.arguments import standing_for
@@ -25,6 +24,7 @@ from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.json.constructors import ITEM, VALUE
+from dsdb.sql.ir.scalars import Scalar, coalesce_of, constant, type_of
 from dsdb.sql.parse.dialect.json_nodes import (
     ABSENT_ON_NULL,
     JSON_AGGREGATE_CALLS,
@@ -46,7 +46,7 @@ GATHERING_AGGREGATES = frozenset(
 """The aggregates of `dsdb.sql.functions.json.constructors`."""
 
 
-def _text(text: str) -> exp.Expr:
+def _text(text: str) -> Scalar:
     return constant(text, TEXT)
 
 
@@ -60,18 +60,18 @@ def check_arguments(node: exp.Expr, arguments: Sequence[exp.Expr], count: int) -
 # ---- JSON that is given ----
 
 
-def _as_text(value: exp.Expr) -> exp.Expr | None:
+def _as_text(value: Scalar) -> Scalar | None:
     """Return the text of a bound value that may hold JSON; None if its type cannot."""
-    if type_of(value) == BYTEA:
+    if value.type == BYTEA:
         return make_call("convert_from", [value, _text("UTF8")], None)
-    if is_unknown(value) or type_of(value).is_text or type_of(value).is_json:
+    if is_unknown(value) or value.type.is_text or value.type.is_json:
         return coerce(with_blanks(value), TEXT, CastContext.ASSIGNMENT)
     return None
 
 
-def document_of(value: exp.Expr, target: SqlType, position: int | None) -> exp.Expr:
+def document_of(value: Scalar, target: SqlType, position: int | None) -> Scalar:
     """Read a bound value as JSON or JSONB.  Raises CannotCoerceError."""
-    text = _as_text(value) if type_of(value) == BYTEA else None
+    text = _as_text(value) if value.type == BYTEA else None
     try:
         return coerce(text or value, target, CastContext.EXPLICIT)
     except CannotCoerceError as error:
@@ -80,13 +80,13 @@ def document_of(value: exp.Expr, target: SqlType, position: int | None) -> exp.E
 
 
 @rule(Formatted)
-def _bind_formatted(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_formatted(node: exp.Expr, binder: Binder) -> Scalar:
     value, position = binder.bind(node.this), position_of(node)
     note_since(4)
-    if "ENCODING" in node.args["format"] and type_of(value) != BYTEA:
+    if "ENCODING" in node.args["format"] and value.type != BYTEA:
         raise DatatypeMismatchError("JSON ENCODING clause is only allowed for bytea input type", position=position)
     _check_encoding(node)
-    if type_of(value).is_json:
+    if value.type.is_json:
         return value
     if (text := _as_text(value)) is None:
         raise DatatypeMismatchError("cannot use non-string types with explicit FORMAT JSON clause", position=position)
@@ -99,14 +99,14 @@ def _check_encoding(node: exp.Expr) -> None:
 
 
 @rule(IsJson)
-def _bind_test(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_test(node: exp.Expr, binder: Binder) -> Scalar:
     value = binder.bind(node.this)
     if (text := _as_text(value)) is None:
-        raise DatatypeMismatchError(f"cannot use type {type_of(value).general_name} in IS JSON predicate", position=position_of(node))
+        raise DatatypeMismatchError(f"cannot use type {value.type.general_name} in IS JSON predicate", position=position_of(node))
     return make_call("JSON_TEST", [text, _text(node.args.get("kind") or ""), _is_unique(node)], position_of(node))
 
 
-def _is_unique(node: exp.Expr) -> exp.Expr:
+def _is_unique(node: exp.Expr) -> Scalar:
     return constant(node.args.get("unique") == WITH_UNIQUE_KEYS, BOOL)
 
 
@@ -129,51 +129,51 @@ def returned_type(node: exp.Expr, binder: Binder, default: SqlType) -> SqlType:
     return type_
 
 
-def _returned(node: exp.Expr, document: exp.Expr, target: SqlType) -> exp.Expr:
+def _returned(node: exp.Expr, document: Scalar, target: SqlType) -> Scalar:
     """Convert a bound JSON or JSONB to the type that a constructor returns."""
     if target.base != target:
         return to_domain(document, target, lambda value, base: _returned(node, value, base))
     if target == BYTEA:
         return make_call("convert_to", [cast(document, TEXT, explicit=True), _text("UTF8")], None)
     if not target.is_text and not target.is_json:
-        raise CannotCoerceError(f"cannot cast type {type_of(document)} to {target}", position=position_of(node))
+        raise CannotCoerceError(f"cannot cast type {document.type} to {target}", position=position_of(node))
     return coerce(document, target, CastContext.ASSIGNMENT)
 
 
-def _is_binary(node: exp.Expr, values: Sequence[exp.Expr], binder: Binder) -> bool:
+def _is_binary(node: exp.Expr, values: Sequence[Scalar], binder: Binder) -> bool:
     """Tell whether a constructor builds JSONB."""
     return returned_type(node, binder, JSONB if JSONB in map(type_of, values) else JSON).base == JSONB
 
 
-def _built(node: exp.Expr, text: exp.Expr, values: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+def _built(node: exp.Expr, text: Scalar, values: Sequence[Scalar], binder: Binder) -> Scalar:
     note_since(4)
     document = cast(text, JSONB, explicit=True) if _is_binary(node, values, binder) else make_call("AS_JSON", [text], None)
-    return _returned(node, document, returned_type(node, binder, type_of(document)))
+    return _returned(node, document, returned_type(node, binder, document.type))
 
 
 # ---- Constructors ----
 
 
-def _bind_parsed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_parsed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind JSON(…)."""
     if len(arguments) != 1:
         raise UndefinedFunctionError(f"function json does not exist with {len(arguments)} arguments", position=position_of(node))
     value = binder.bind(arguments[0])
     if node.args.get("unique") != WITH_UNIQUE_KEYS:
-        if node.args.get("unique") or type_of(value) == BYTEA:
+        if node.args.get("unique") or value.type == BYTEA:
             note_since(4)
         return document_of(value, JSON, position_of(node))
-    if type_of(value) == JSONB or _as_text(value) is None:
+    if value.type == JSONB or _as_text(value) is None:
         raise DatatypeMismatchError("cannot use non-string types with WITH UNIQUE KEYS clause", position=position_of(node))
-    return make_call("JSON_UNIQUE", [document_of(value, JSON, position_of(node))], position_of(node))
+    return make_call("JSON_UNIQUE", [document_of(as_decided(value), JSON, position_of(node))], position_of(node))
 
 
-def _bind_scalar(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_scalar(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     check_arguments(node, arguments, 1)
     return make_call("AS_JSON", [piece_of(binder.bind(arguments[0]))], position_of(node))
 
 
-def _bind_serialized(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_serialized(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     check_arguments(node, arguments, 1)
     document, target = document_of(binder.bind(arguments[0]), JSON, position_of(node)), returned_type(node, binder, TEXT)
     if not target.base.is_text and target.base != BYTEA:
@@ -182,10 +182,10 @@ def _bind_serialized(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     return _returned(node, document, target)
 
 
-def _member(key: exp.Expr, value: exp.Expr, binder: Binder, *, is_absent: bool, is_binary: bool) -> list[exp.Expr]:
+def _member(key: exp.Expr, value: Scalar, binder: Binder, *, is_absent: bool, is_binary: bool) -> list[Scalar]:
     """Return the marked pieces of a parsed key and a bound value.  As in PostgreSQL, a null of JSON is absent from a JSONB too."""
     piece = piece_of(value) if is_absent else or_null(piece_of(value))
-    if is_absent and is_binary and type_of(value).is_json:
+    if is_absent and is_binary and value.type.is_json:
         piece = make_call("nullif", [make_call("btrim", [piece, _text(" \t\n\r")], None), _text("null")], None)
     return [_text(ITEM), key_of(key, binder, None), _text(VALUE), piece]
 
@@ -196,14 +196,14 @@ def _members(node: exp.Expr, arguments: Sequence[exp.Expr]) -> Sequence[exp.Expr
     return arguments
 
 
-def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     values, is_absent = [binder.bind(each.expression) for each in _members(node, arguments)], node.args.get("nulls") == ABSENT_ON_NULL
     member = partial(_member, binder=binder, is_absent=is_absent, is_binary=_is_binary(node, values, binder))
     parts = [part for each, value in zip(arguments, values) for part in member(each.this, value)]
     return _built(node, make_call("JSON_MEMBERS", [joined(parts or [_text("")]), _is_unique(node)], None), values, binder)
 
 
-def _bind_array(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_array(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if node.args.get("query"):
         return binder.bind(_of_query(node))
     values = list(map(binder.bind, arguments))
@@ -226,7 +226,7 @@ def _of_query(node: exp.Expr) -> exp.Expr:
     return exp.Subquery(this=exp.Select(expressions=[gathered], from_=exp.From(this=exp.Subquery(this=as_query(query), alias=alias))))
 
 
-CONSTRUCTORS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
+CONSTRUCTORS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "json": _bind_parsed,
     "json_scalar": _bind_scalar,
     "json_serialize": _bind_serialized,
@@ -240,7 +240,7 @@ CLAUSE_CONSTRUCTORS = {**CONSTRUCTORS, "json_object": _bind_object}
 # ---- Aggregates ----
 
 
-def standard_aggregate(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> tuple[str, list[exp.Expr]]:
+def standard_aggregate(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> tuple[str, list[Scalar]]:
     """Return the aggregate that JSON_ARRAYAGG or JSON_OBJECTAGG stands for, with its bound arguments."""
     check_arguments(node, arguments, 1)
     if node.name == "json_arrayagg":
@@ -254,19 +254,19 @@ def standard_aggregate(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Bi
     return name, gathered_pieces(name, given, binder) if name in GATHERING_AGGREGATES else aggregate_pieces(name, given, binder, None)
 
 
-def gathered_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder) -> list[exp.Expr]:
+def gathered_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder) -> list[Scalar]:
     """Return the argument of one of GATHERING_AGGREGATES: the piece of a row, with what precedes it."""
     if len(arguments) != 1 + ("object" in name):
         raise UndefinedFunctionError(f"function {name} does not exist with {len(arguments)} arguments")
     value = binder.bind(arguments[-1])
     if "object" in name:
         return [joined(_member(arguments[0], value, binder, is_absent="strict" in name, is_binary="jsonb" in name))]
-    separator = ", \n " if type_of(value).is_row or type_of(value).is_array else ", "
+    separator = ", \n " if value.type.is_row or value.type.is_array else ", "
     piece = make_call("||", [_text(separator), piece_of(value)], None)
-    return [mark(exp.Coalesce(this=piece, expressions=[_text("")]), TEXT, nullable=False)]
+    return [coalesce_of([piece, _text("")], TEXT)]
 
 
-def returned_by_aggregate(node: exp.Expr, bound: exp.Expr, binder: Binder) -> exp.Expr:
+def returned_by_aggregate(node: exp.Expr, bound: Scalar, binder: Binder) -> Scalar:
     """Apply the RETURNING of an aggregate, once its FILTER and OVER are bound.  node: the parsed call, or one of these clauses."""
     if isinstance(node.parent, exp.Filter | exp.Window) and node.arg_key == "this":
         return bound
@@ -274,4 +274,4 @@ def returned_by_aggregate(node: exp.Expr, bound: exp.Expr, binder: Binder) -> ex
         node = node.this
     if not isinstance(node, JsonCall) or node.name not in JSON_AGGREGATE_CALLS:
         return bound
-    return _returned(node, bound, returned_type(node, binder, type_of(bound)))
+    return _returned(node, bound, returned_type(node, binder, bound.type))

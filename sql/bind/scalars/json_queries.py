@@ -14,9 +14,6 @@ from collections.abc import Iterator, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, conjunction, constant, constant_of, is_constant, mark, type_of
-from dsdb.sql.bind.relational import SubQuery
-from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, to_domain
 from dsdb.sql.bind.scalars.domains import rules_for
@@ -31,9 +28,12 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.json.path_times import TIME_METHODS, ZONED
 from dsdb.sql.functions.json.queries import Fallback, Level, Plan, Question, Wanted
+from dsdb.sql.ir.properties import is_effect
+from dsdb.sql.ir.relational import SubQuery
+from dsdb.sql.ir.rewriting import has_node, nodes_in
+from dsdb.sql.ir.scalars import ColumnRef, Scalar, case_of, conjunction, constant, constant_of, is_constant
 from dsdb.sql.parse.dialect.json_nodes import JsonColumn, NestedColumns
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of, find, walk
 from dsdb.sql.types.json_text import quoted
 from dsdb.sql.types.sql_type import BOOL, INT, JSONB, TEXT, SqlType
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
@@ -58,16 +58,16 @@ class _Call:
         self._path = self._bind_path(arguments[1])
         self._paths = [constant_of(self._path) if is_constant(self._path) else ...]
         """The texts of all paths, or `...` for one that is computed."""
-        self._given: list[exp.Expr] = []
+        self._given: list[Scalar] = []
         """The JSON of each variable and each DEFAULT."""
         self._variables = [self._variable(each) for each in node.args.get("passing") or ()]
-        self.results: list[tuple[SqlType, exp.Expr | None]] = []
+        self.results: list[tuple[SqlType, Scalar | None]] = []
         """The type of each column, and its value for an error, unless that is raised."""
 
-    def _bind_path(self, node: exp.Expr) -> exp.Expr:
+    def _bind_path(self, node: exp.Expr) -> Scalar:
         path = self._binder.bind(node)
-        if not is_unknown(path) and not type_of(path).is_text:
-            message = f"JSON path expression must be of type jsonpath, not of type {type_of(path).general_name}"
+        if not is_unknown(path) and not path.type.is_text:
+            message = f"JSON path expression must be of type jsonpath, not of type {path.type.general_name}"
             raise DatatypeMismatchError(message, position=position_of(node))
         # A literal gets no type in a stored text, where PostgreSQL would not take it for a constant path.
         return constant(constant_of(path), TEXT) if is_constant(path) else coerce(path, TEXT)
@@ -75,7 +75,7 @@ class _Call:
     def _variable(self, node: exp.Expr) -> tuple[str, SqlType | None]:
         value = self._binder.bind(node.this)
         self._given.append(or_null(piece_of(value)))
-        return node.expression.name, next((each for each in TIME_METHODS.values() if each.name is type_of(value).name), None)
+        return node.expression.name, next((each for each in TIME_METHODS.values() if each.name is value.type.name), None)
 
     def wanted(self, node: exp.Expr, question: Question, name: str = "", path: str = "") -> Wanted:
         """Bind the clauses of a function or of a column."""
@@ -91,7 +91,7 @@ class _Call:
         self._paths += [path] if name else []
         return Wanted(question, type_.base, on_empty, on_error, wraps_from, omits_quotes, name, path)
 
-    def _fallback(self, node: exp.Expr, clause: str, question: Question, type_: SqlType) -> tuple[Fallback, exp.Expr]:
+    def _fallback(self, node: exp.Expr, clause: str, question: Question, type_: SqlType) -> tuple[Fallback, Scalar]:
         behavior, null = node.args.get(clause), constant(None, type_)
         if behavior is None:
             return Fallback("FALSE" if question is Question.EXISTS else "NULL"), null
@@ -99,19 +99,19 @@ class _Call:
         if behavior.expression is None:
             return Fallback(behavior.name), null
         value = self._default(behavior.expression)
-        if is_json := type_of(value) == JSONB and not type_.is_json:
+        if is_json := value.type == JSONB and not type_.is_json:
             self._given.append(or_null(piece_of(value)))
         else:
             value = _converted_default(value, type_, position_of(behavior))
-            self._given.append(or_null(piece_of(cast(copy_of(value), TEXT, explicit=True))))
+            self._given.append(or_null(piece_of(cast(value, TEXT, explicit=True))))
         return Fallback("DEFAULT", len(self._given) - 1, is_json), null if is_json else value
 
-    def _default(self, node: exp.Expr) -> exp.Expr:
+    def _default(self, node: exp.Expr) -> Scalar:
         binder = Binder(self._binder.scope, self._binder.context.within("a DEFAULT of SQL/JSON"))
         value = binder.bind(node)
-        if find(value, exp.Column, SubQuery) is not None:
+        if has_node(value, ColumnRef, SubQuery):
             raise DatatypeMismatchError("DEFAULT expression must not contain column references or sub-queries", position=position_of(node))
-        if any(map(is_effect, walk(value))):
+        if any(map(is_effect, nodes_in(value))):
             raise FeatureNotSupportedError("a DEFAULT of SQL/JSON cannot call a function with effects", position=position_of(node))
         return value
 
@@ -134,13 +134,13 @@ class _Call:
         question = Question.EXISTS if node.args.get("kind") else Question.QUERY if is_query else Question.VALUE
         return self.wanted(node, question, node.name, node.args["path"].name if node.args.get("path") else f"$.{quoted(node.name)}")
 
-    def made(self, name: str, level: Level, *, is_silent: bool = True) -> exp.Expr:
+    def made(self, name: str, level: Level, *, is_silent: bool = True) -> Scalar:
         """Make the call of JSON_FOUND or JSON_ROWS."""
         formats = present_formats() if self._needs_formats() else DEFAULT_FORMATS
         plan = constant(Plan(level, tuple(self._variables), formats, is_silent).encoded(), TEXT)
         parts = [part for each in self._given for part in (constant(",", TEXT), each)][1:]
         given = joined([constant("[", TEXT), *parts, constant("]", TEXT)]) if parts else constant("[]", TEXT)
-        return mark(make_call(name, [self._document, self._path, given, plan], self._position), TEXT)
+        return make_call(name, [self._document, self._path, given, plan], self._position).with_type(TEXT)
 
     def _needs_formats(self) -> bool:
         paths = [parse_path(each) for each in self._paths if isinstance(each, str)]
@@ -157,26 +157,26 @@ def _check_behavior(node: exp.Expr, clause: str, allowed: Sequence[str]) -> None
         raise SqlSyntaxError(message, hint=f"Use one of {', '.join(allowed)}.", position=position_of(node))
 
 
-def _converted_default(value: exp.Expr, type_: SqlType, position: int | None) -> exp.Expr:
+def _converted_default(value: Scalar, type_: SqlType, position: int | None) -> Scalar:
     try:
         return coerce(value, type_, CastContext.ASSIGNMENT) if type_.is_text or type_.is_bits else cast_to(value, type_)
     except (CannotCoerceError, DatatypeMismatchError):
-        message = f"cannot cast behavior expression of type {type_of(value).general_name} to {type_.general_name}"
+        message = f"cannot cast behavior expression of type {value.type.general_name} to {type_.general_name}"
         raise CannotCoerceError(message, position=position) from None
 
 
-def _typed(text: exp.Expr, type_: SqlType, instead: exp.Expr | None) -> exp.Expr:
+def _typed(text: Scalar, type_: SqlType, instead: Scalar | None) -> Scalar:
     """Convert the text of a result.  instead: takes the place of a value that a domain refuses."""
 
-    def convert(value: exp.Expr, base: SqlType) -> exp.Expr:
-        value = mark(value, base) if base.is_json else cast(value, base, explicit=False)
+    def convert(value: Scalar, base: SqlType) -> Scalar:
+        value = value.with_type(base) if base.is_json else cast(value, base, explicit=False)
         holds = None if instead is None else conjunction([test for test, _ in rules_for(type_, value)])
-        return value if holds is None or instead is None else case_of([(holds, value)], instead, type_of(value))
+        return value if holds is None or instead is None else case_of([(holds, value)], instead, value.type)
 
     return to_domain(text, type_, convert) if type_.has_domain else convert(text, type_)
 
 
-def bind_query_call(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def bind_query_call(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind JSON_EXISTS, JSON_VALUE or JSON_QUERY."""
     if node.name == JSON_TABLE:
         raise SqlSyntaxError("JSON_TABLE stands in FROM, and needs COLUMNS", position=position_of(node))

@@ -6,7 +6,6 @@ json_to_record and json_to_recordset in FROM are the same, for a NULL of the row
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from dsdb.sql.bind.bound import Scalar, case_of, conjunction, constant, declared_type, mark, null_test, type_of
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import checked, rules_for
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
@@ -15,7 +14,7 @@ from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.json.access import elements, members
 from dsdb.sql.functions.json.to_rows import json_reader, object_members
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.scalars import Scalar, case_of, conjunction, constant, null_test
 from dsdb.sql.types.sql_type import BOOL, JSON, JSONB, TEXT, SqlType, array_of
 
 RECORD_FUNCTIONS = ("json_populate_record", "jsonb_populate_record")
@@ -26,10 +25,10 @@ RECORD_TEST = "jsonb_populate_record_valid"
 def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make the row of such a call, the array of its rows, or the result of RECORD_TEST, from its bound arguments.  Raises SqlErrors."""
     document = JSONB if name.startswith("jsonb") else JSON
-    if len(arguments) != 2 or not (is_unknown(arguments[1]) or type_of(arguments[1]) == document):
-        types = ", ".join([str(type_of(argument)) for argument in arguments])
+    if len(arguments) != 2 or not (is_unknown(arguments[1]) or arguments[1].type == document):
+        types = ", ".join([str(argument.type) for argument in arguments])
         raise UndefinedFunctionError(f"function {name}({types}) does not exist", hint=f"It takes a row and {document}.", position=position)
-    type_ = type_of(arguments[0])
+    type_ = arguments[0].type
     if not type_.is_row:
         raise DatatypeMismatchError(f"first argument of {name} must be a row type", position=position)
     if type_.fields is None:
@@ -37,10 +36,10 @@ def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> S
         raise FeatureNotSupportedError(f"could not determine row type for result of {name}", hint=hint, position=position)
     result = array_of(type_) if name.endswith("set") else type_
     given = make_row([arguments[0], coerce(arguments[1], document), constant(name, TEXT)])
-    rows = mark(formatted_call("ROWS_OF_JSON", given, result), result)
-    declared = array_of(declared_type(arguments[0])) if result.is_array else declared_type(arguments[0])
+    rows = formatted_call("ROWS_OF_JSON", given, result).with_type(result)
+    declared = array_of(arguments[0].declared_type) if result.is_array else arguments[0].declared_type
     if name == RECORD_TEST:
-        return _is_valid(rows, declared, coerce(copy_of(arguments[1]), document))
+        return _is_valid(rows, declared, coerce(arguments[1], document))
     return checked(rows, declared) if declared.has_domain else rows
 
 
@@ -49,7 +48,7 @@ def _is_valid(row: Scalar, type_: SqlType, document: Scalar) -> Scalar:
     note_since(4)
     fields = () if type_.domain is not None or type_.fields is None else type_.fields.types
     rules = rules_for(type_, row) if type_.domain is not None else []
-    rules += [rule for at, field in enumerate(fields) if field.has_domain for rule in rules_for(field, field_of(copy_of(row), at))]
+    rules += [rule for at, field in enumerate(fields) if field.has_domain for rule in rules_for(field, field_of(row, at))]
     holds = conjunction([test for test, _ in rules]) or constant(True, BOOL)
     return case_of([(null_test(document), constant(None, BOOL)), (null_test(row), constant(False, BOOL))], holds, BOOL)
 

@@ -4,10 +4,10 @@ import re
 from decimal import Decimal
 from functools import partial
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, constant, decimal_type, integer_type
-from dsdb.sql.bind.facts import BY_CLOCK, MEANT_TYPE, PARAMETER, TAKES_ZONE, VARIABLE
+from dsdb.sql.bind.facts import TAKES_ZONE, VARIABLE
 from dsdb.sql.bind.literal_parameters import SLOT
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import cast
@@ -17,13 +17,9 @@ from dsdb.sql.bind.scalars.session_formats import in_iso_style, text_parser
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
 from dsdb.sql.bind.scalars.variables import bind_variable
 from dsdb.sql.bind.stored.notes import current_notes, note_since
-from dsdb.sql.errors import (
-    DatatypeMismatchError,
-    UndefinedColumnError,
-    UndefinedParameterError,
-    UndefinedTableError,
-)
+from dsdb.sql.errors import DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
 from dsdb.sql.functions.registry import TYPE_CODES
+from dsdb.sql.ir.scalars import Constant, Scalar, column, constant, decimal_type, integer_type
 from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
@@ -35,7 +31,7 @@ from dsdb.sql.types.times.time_zone import UTC
 
 
 @rule(exp.Column)
-def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_column(node: exp.Expr, binder: Binder) -> Scalar:
     assert isinstance(node, exp.Column)
     if VARIABLE.is_on(node) and (variable := bind_variable(node, binder)) is not None:
         return variable
@@ -54,10 +50,10 @@ def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
             raise
         return other
     made = column(found.engine_name, found.type, nullable=found.nullable, position=position)
-    return made if found.meant_type is None else MEANT_TYPE.set(made, found.meant_type)
+    return made if found.meant_type is None else msgspec.structs.replace(made, meant_type=found.meant_type)
 
 
-def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder) -> exp.Expr | None:
+def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder) -> Scalar | None:
     """Bind a name that no column has: USER, CURRENT_ROLE, SYSTEM_USER, the row of a table, or `t.f` for the call f(t)."""
     if parts == ("user",) and not node.this.args.get("quoted"):
         return binder.bind(exp.CurrentUser())
@@ -76,21 +72,17 @@ def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder)
 
 
 @rule(exp.Literal)
-def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_literal(node: exp.Expr, binder: Binder) -> Scalar:
     assert isinstance(node, exp.Literal)
     if (slot := SLOT.get(node)) is not None:
         return slot.bind()
     text: str = node.this
     position = position_of(node)
     if node.is_string and IS_NATIONAL.is_on(node):
-        return MEANT_TYPE.set(constant(text, SqlType(TYPE_CODES["bpchar"]), position=position), UNKNOWN)
+        return Constant(text, type=SqlType(TYPE_CODES["bpchar"]), is_nullable=False, position=position, meant_type=UNKNOWN)
     if node.is_string:
-        bound = constant(text, UNKNOWN, position=position)
-        if TAKES_ZONE.is_on(node):
-            TAKES_ZONE.set(bound, TAKES_ZONE.of(node))
-        if (word := clock_word(text)) is not None:
-            BY_CLOCK.set(bound, partial(_clock_value, word, binder))
-        return bound
+        by_clock = None if (word := clock_word(text)) is None else partial(_clock_value, word, binder)
+        return Constant(text, by_clock=by_clock, takes_zone=TAKES_ZONE.get(node), type=UNKNOWN, is_nullable=False, position=position)
     if text.isascii() and text.isdigit():
         value = int(text)
         type_ = integer_type(value)
@@ -101,7 +93,7 @@ def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
     return constant(number, decimal_type(number), position=position)
 
 
-def _clock_value(found: re.Match[str], binder: Binder, type_: SqlType) -> exp.Expr:
+def _clock_value(found: re.Match[str], binder: Binder, type_: SqlType) -> Scalar:
     """Return the expression for a text with a word such as `today`, as a date or a time."""
     read_by_clock(0, UTC, text_parser(type_), found.string)  # raises the errors of the text
     now, word = binder.statement_value("now"), found[0].lower()
@@ -115,19 +107,17 @@ def _clock_value(found: re.Match[str], binder: Binder, type_: SqlType) -> exp.Ex
 
 
 @rule(exp.Boolean)
-def _bind_boolean(node: exp.Expr, _: Binder) -> exp.Expr:
+def _bind_boolean(node: exp.Expr, _: Binder) -> Scalar:
     return constant(bool(node.this), BOOL)
 
 
 @rule(exp.Null)
-def _bind_null(_: exp.Expr, __: Binder) -> exp.Expr:
+def _bind_null(_: exp.Expr, __: Binder) -> Scalar:
     return constant(None, UNKNOWN)
 
 
 @rule(exp.Parameter)
-def _bind_parameter(node: exp.Expr, binder: Binder) -> exp.Expr:
-    if PARAMETER.is_on(node):
-        return node  # a value of a policy's sub-query
+def _bind_parameter(node: exp.Expr, binder: Binder) -> Scalar:
     number = int(node.this.this)
     context = binder.context
     if number > context.parameter_count:
@@ -140,10 +130,10 @@ def _bind_parameter(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 @rule(exp.Paren)
-def _bind_paren(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_paren(node: exp.Expr, binder: Binder) -> Scalar:
     return binder.bind(node.this)
 
 
 @rule(exp.Subquery, exp.Select, exp.Union, exp.Intersect, exp.Except, exp.Exists)
-def _bind_query(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_query(node: exp.Expr, binder: Binder) -> Scalar:
     return binder.bind_subquery(node)

@@ -11,14 +11,10 @@ Likewise N'…' is a CHAR, which released versions took for a literal without a 
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, mark, null_test, nullable_of, type_of
-from dsdb.sql.bind.facts import IS_EXPLICIT_CAST, MEANT_TYPE, NAMED_OID, PARAMETER
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.parse.trees import own_position
+from dsdb.sql.ir.scalars import Parameter, Scalar, case_of, cast_of, constant, constant_of, is_constant, null_test
 from dsdb.sql.rows.result_columns import Origin, origins_of
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.sql_type import REGTYPE, UNKNOWN, SqlType
@@ -31,39 +27,38 @@ MEANT_COLUMNS: dict[Origin | None, SqlType] = {
 }
 
 
-def is_meant_for(node: exp.Expr, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> bool:
+def is_meant_for(node: Scalar, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> bool:
     """Tell whether a node stands for a value that converts to a type, which is no text."""
-    meant = MEANT_TYPE.get(node)
-    if meant is None or not type_of(node).is_text or target.is_text:
+    meant = node.meant_type
+    if meant is None or not node.type.is_text or target.is_text:
         return False
     if meant == UNKNOWN:
         return is_constant(node)
     return (needed := cast_context(meant, target)) is not None and needed <= context
 
 
-def as_meant(node: exp.Expr, *, is_released: bool = False) -> exp.Expr:
+def as_meant(node: Scalar, *, is_released: bool = False) -> Scalar:
     """Convert a node to the type that it stands for, if there is one.  is_released: released versions take this use too."""
-    meant = MEANT_TYPE.get(node)
-    if meant is None or not type_of(node).is_text:
+    meant = node.meant_type
+    if meant is None or not node.type.is_text:
         return node
     if meant == UNKNOWN:
-        return constant(constant_of(node), UNKNOWN, position=own_position(node)) if is_constant(node) else node
+        return constant(constant_of(node), UNKNOWN, position=node.position) if is_constant(node) else node
     if not is_released:
         note_since(4)
-    if (oid := NAMED_OID.get(node)) is not None:
+    if (oid := node.named_oid) is not None:
         # Keep the call, because an aggregate in it changes the number of rows.
         return case_of([(null_test(node), constant(None, REGTYPE))], constant(oid, REGTYPE), REGTYPE, nullable=False)
-    made = exp.Cast(this=node, to=exp.DataType(this=exp.DataType.Type.UNKNOWN))
-    return IS_EXPLICIT_CAST.put(mark(made, meant, nullable=nullable_of(node)))
+    return cast_of(node, meant, explicit=True)
 
 
-def beside_meant(nodes: Sequence[exp.Expr]) -> Sequence[exp.Expr]:
+def beside_meant(nodes: Sequence[Scalar]) -> Sequence[Scalar]:
     """Convert those of some operands that stand for a value of the kind of another operand, or of its items."""
-    meant = next(filter(None, map(MEANT_TYPE.get, nodes)), None)
+    meant = next(filter(None, [node.meant_type for node in nodes]), None)
     if meant is None:
         return nodes
     # A client's parameter of type INET can stand for its text, so it is compared as one.
-    types = [type_of(node).element or type_of(node) for node in nodes if not (meant == INET and PARAMETER.is_on(node))]
+    types = [node.type.element or node.type for node in nodes if not (meant == INET and isinstance(node, Parameter))]
     if meant == UNKNOWN:
         return list(map(as_meant, nodes)) if any(not each.is_text and each != UNKNOWN for each in types) else nodes
     contexts = [(cast_context(meant, each), cast_context(each, meant)) for each in types if not each.is_text and each != UNKNOWN]

@@ -9,39 +9,22 @@ from decimal import Decimal
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import (
-    column,
-    constant,
-    constant_of,
-    integer_type,
-    is_constant,
-    type_of,
-)
 from dsdb.sql.bind.literal_parameters import SLOT, converted
 from dsdb.sql.bind.scalars.arrays import as_array, as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import (
-    coerce,
-    coerce_exactly,
-    is_text_list,
-    is_unknown,
-    with_blanks,
-)
-from dsdb.sql.bind.scalars.conditions import comparable, compare, negated, row_of
+from dsdb.sql.bind.scalars.coerce import coerce, coerce_exactly, is_text_list, is_unknown, with_blanks
+from dsdb.sql.bind.scalars.conditions import comparable, compare, row_of
 from dsdb.sql.bind.scalars.hstore_calls import populated_row
 from dsdb.sql.bind.scalars.overloads import choose_overload, fit_arguments, fold_time, make_call
 from dsdb.sql.bind.scalars.pattern_order import PATTERN_COMPARISONS, compare_code_points
 from dsdb.sql.bind.scalars.row_values import check_comparable
 from dsdb.sql.bind.stored.notes import note_since
-from dsdb.sql.errors import (
-    FeatureNotSupportedError,
-    InvalidEscapeError,
-    WrongObjectTypeError,
-)
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidEscapeError, WrongObjectTypeError
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.texts.similar import similar_pattern
+from dsdb.sql.ir.scalars import NULL_SAFE_COMPARATORS, Comparator, Scalar, column, constant, constant_of, integer_type, is_constant, negated
 from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of, without_parentheses
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
@@ -51,16 +34,16 @@ from dsdb.sql.types.sql_type import BOOL, DOUBLE, TEXT, UNKNOWN, TypeName, array
 _ASSIGNMENT = CastContext.ASSIGNMENT
 
 
-_IMAGE_OPERATORS: dict[str, type[exp.Expr]] = {"*=": exp.EQ, "*<>": exp.NEQ, "*<": exp.LT, "*<=": exp.LTE, "*>": exp.GT, "*>=": exp.GTE}
+_IMAGE_OPERATORS = {f"*{each}": each for each in Comparator if each not in NULL_SAFE_COMPARATORS}
 """The operators that compare rows by how they are stored, each with its comparison."""
 _UNINDEXED_OPERATORS = ("^@>", "^<@", "^~")
 """Those that the extension ltree has for testing its indexes."""
 
 
 @rule(PrefixOperator)
-def _bind_other_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_other_prefix(node: exp.Expr, binder: Binder) -> Scalar:
     name, operand = symbol_of(node), binder.bind(node.this)
-    if name == "+" or (name == "!!" and type_of(operand) == BOOL):  # the latter as in MySQL
+    if name == "+" or (name == "!!" and operand.type == BOOL):  # the latter as in MySQL
         return operand
     if name == "@":
         note_since(4)
@@ -68,12 +51,12 @@ def _bind_other_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 @rule(exp.Operator)
-def _bind_operator(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_operator(node: exp.Expr, binder: Binder) -> Scalar:
     name = symbol_of(node)
     if name in _UNINDEXED_OPERATORS:
         raise FeatureNotSupportedError(f"the operator {name} is not supported", hint=f"Use {name[1:]}.", position=position_of(node))
-    if (quantified := _bind_quantified(name, node, binder)) is not None:
-        return quantified
+    if (found := _bind_quantified(name, node, binder)) is not None:
+        return found
     if name == "<=>" and row_of(node.this) is not None:
         return binder.bind(exp.NullSafeEQ(this=copy_of(node.this), expression=copy_of(node.expression)))
     left, right = binder.bind(node.this), binder.bind(node.expression)
@@ -81,41 +64,41 @@ def _bind_operator(node: exp.Expr, binder: Binder) -> exp.Expr:
         return compare_code_points(name, left, right, position_of(node))
     if name == "#=":
         return populated_row([left, right], position_of(node))
-    if name in _IMAGE_OPERATORS and type_of(left).is_row and type_of(right).is_row:
+    if name in _IMAGE_OPERATORS and left.type.is_row and right.type.is_row:
         check_comparable(left, right, position_of(node))
         return compare(_IMAGE_OPERATORS[name], make_call("ROW_IMAGE", [left], None), make_call("ROW_IMAGE", [right], None))
-    if name == "<=>" and not (vector_type(type_of(left)) or vector_type(type_of(right))):
+    if name == "<=>" and not (vector_type(left.type) or vector_type(right.type)):
         # As in MySQL.
-        return compare(exp.NullSafeEQ, left, right, position_of(node))
+        return compare(Comparator.NOT_DISTINCT, left, right, position_of(node))
     return make_call(name, [left, right], position_of(node))
 
 
 @rule(exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Pow, exp.DPipe, exp.StartsWith)
 @rule(exp.BitwiseAnd, exp.BitwiseOr, exp.BitwiseXor, exp.BitwiseLeftShift, exp.BitwiseRightShift)
-def _bind_arithmetic(node: exp.Expr, binder: Binder) -> exp.Expr:
-    if (quantified := _bind_quantified(symbol := symbol_of(node), node, binder)) is not None:
-        return quantified
+def _bind_arithmetic(node: exp.Expr, binder: Binder) -> Scalar:
+    if (found := _bind_quantified(symbol := symbol_of(node), node, binder)) is not None:
+        return found
     left, right = binder.bind(node.this), binder.bind(node.expression)
     if symbol == "||":
         left, right = _coerce_concat(left, right)
     return fold_time(make_call(symbol, [left, right], position_of(node)))
 
 
-def _coerce_concat(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:
+def _coerce_concat(left: Scalar, right: Scalar) -> tuple[Scalar, Scalar]:
     """Convert the operands of `||`: if one is a text, the other one becomes text, unless it is a BYTEA or an LTREE."""
-    if type_of(left).is_array or type_of(right).is_array:
+    if left.type.is_array or right.type.is_array:
         if is_unknown(left) or is_unknown(right):
             # An untyped literal beside an array is an array too.
             left, right = comparable(left, right, symbol="||")
         return left, right
-    if type_of(left).is_text and not is_unknown(right) and type_of(right).name not in (TypeName.BYTEA, TypeName.LTREE):
+    if left.type.is_text and not is_unknown(right) and right.type.name not in (TypeName.BYTEA, TypeName.LTREE):
         return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
-    if type_of(right).is_text and not is_unknown(left) and type_of(left).name not in (TypeName.BYTEA, TypeName.LTREE):
+    if right.type.is_text and not is_unknown(left) and left.type.name not in (TypeName.BYTEA, TypeName.LTREE):
         return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
     if is_unknown(left) != is_unknown(right):
         known = right if is_unknown(left) else left
-        code = type_of(known).definition.entry.name
-        if f"||({code},{code})" not in OVERLOADS and not type_of(known).is_bits:
+        code = known.type.definition.entry.name
+        if f"||({code},{code})" not in OVERLOADS and not known.type.is_bits:
             return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
     return left, right
 
@@ -124,20 +107,20 @@ _PREFIX: dict[type[exp.Expr], str] = {exp.Neg: "neg", exp.BitwiseNot: "~", exp.S
 
 
 @rule(*_PREFIX)
-def _bind_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_prefix(node: exp.Expr, binder: Binder) -> Scalar:
     if isinstance(node, exp.Neg) and isinstance(node.this, exp.Literal) and not node.this.is_string:
         if SLOT.is_on(node.this):
             number = binder.bind(node.this)
-            return converted(number, _negative, integer_type if type_of(number).is_integer else type_of(number))
+            return converted(number, _negative, integer_type if number.type.is_integer else number.type)
         # -9223372036854775808 is a BIGINT, but 9223372036854775808 is not.
         least = _negative_literal(node.this.this)
         if least is not None:
             return least
     operand = binder.bind(node.this)
-    if isinstance(node, exp.Neg) and is_constant(operand) and type_of(operand).name is TypeName.DECIMAL:
+    if isinstance(node, exp.Neg) and is_constant(operand) and operand.type.name is TypeName.DECIMAL:
         value = constant_of(operand)
         if isinstance(value, Decimal) and not value.is_nan():
-            return converted(operand, _negative, type_of(operand))
+            return converted(operand, _negative, operand.type)
     if isinstance(node, exp.Sqrt | exp.Cbrt):
         operand = coerce(operand, DOUBLE)  # there is no |/ of a DECIMAL
     return make_call(_PREFIX[type(node)], [operand], position_of(node))
@@ -147,7 +130,7 @@ def _negative(value: int | Decimal) -> int | Decimal:
     return -value if isinstance(value, int) else value.copy_negate() if value else value
 
 
-def _negative_literal(text: str) -> exp.Expr | None:
+def _negative_literal(text: str) -> Scalar | None:
     if not text.isdigit():
         return None
     value = -int(text)
@@ -165,16 +148,16 @@ _PATTERNS: dict[type[exp.Expr], str] = {
 
 
 @rule(*_PATTERNS)
-def _bind_pattern(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_pattern(node: exp.Expr, binder: Binder) -> Scalar:
     return _pattern(node, binder, None)
 
 
-def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> exp.Expr:
+def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> Scalar:
     pattern = node.expression
     position = position_of(node)
     operand = binder.bind(node.this)
-    if type_of(operand).name is TypeName.LTREE and (quantified := _bind_quantified(_PATTERNS[type(node)], node, binder)) is not None:
-        return quantified
+    if operand.type.name is TypeName.LTREE and (found := _bind_quantified(_PATTERNS[type(node)], node, binder)) is not None:
+        return found
     if isinstance(pattern, exp.Any | exp.All):
         return _match_items(node, operand, binder.bind(_array_of_any(pattern).unnest()), position, every=isinstance(pattern, exp.All))
     operands = [with_blanks(operand), binder.bind(pattern)]
@@ -201,7 +184,7 @@ def _array_of_any(quantifier: exp.Expr) -> exp.Expr:
     return exp.Array(expressions=[copy_of(query)])
 
 
-def _match_items(node: exp.Expr, operand: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
+def _match_items(node: exp.Expr, operand: Scalar, array: Scalar, position: int | None, *, every: bool) -> Scalar:
     """Match a bound text with the items of a bound array of patterns."""
     if isinstance(node, exp.SimilarTo):
         raise FeatureNotSupportedError("SIMILAR TO does not take ANY or ALL", hint="Use ~ ANY (...).", position=position)
@@ -209,12 +192,12 @@ def _match_items(node: exp.Expr, operand: exp.Expr, array: exp.Expr, position: i
     word = "ALL" if every is not is_negated else "ANY"  # NOT LIKE ALL is NOT (… LIKE ANY)
     operands = [coerce(operand, TEXT), coerce(as_array(array, operand), array_of(TEXT))]
     name = _PATTERNS[type(node)]
-    matched = make_call(f"{IGNORING_CASE.get(name, name) if type_of(operand).name is TypeName.CITEXT else name}{word}", operands, position)
+    matched = make_call(f"{IGNORING_CASE.get(name, name) if operand.type.name is TypeName.CITEXT else name}{word}", operands, position)
     return negated(matched) if is_negated else matched
 
 
 @rule(exp.Escape)
-def _bind_escape(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_escape(node: exp.Expr, binder: Binder) -> Scalar:
     escape, inner = node.expression, node.this.this if isinstance(node.this, exp.Not) else node.this
     if not isinstance(inner, exp.Like | exp.ILike | exp.SimilarTo):
         raise FeatureNotSupportedError("ESCAPE is only supported with LIKE, ILIKE and SIMILAR TO", position=position_of(node))
@@ -224,19 +207,19 @@ def _bind_escape(node: exp.Expr, binder: Binder) -> exp.Expr:
     return matched if inner is node.this else negated(matched)
 
 
-def _bind_quantified(symbol: str, node: exp.Expr, binder: Binder) -> exp.Expr | None:
+def _bind_quantified(symbol: str, node: exp.Expr, binder: Binder) -> Scalar | None:
     """Bind a parsed operator whose right side is ANY or ALL; None for another one.  Raises SqlErrors."""
     right, position = node.expression, position_of(node)
     if not isinstance(right, exp.Any | exp.All):
         return None
     value, array = binder.bind(node.this), binder.bind(_array_of_any(right))
-    item_type = None if is_unknown(array) or is_text_list(array) else type_of(as_array(array, value)).element
+    item_type = None if is_unknown(array) or is_text_list(array) else as_array(array, value).type.element
     operands = [value, constant(None, UNKNOWN) if item_type is None else column("item", item_type, nullable=True)]
     overload = choose_overload(symbol, operands, position)
     if overload.result != "bool":
         raise WrongObjectTypeError("op ANY/ALL (array) requires operator to yield boolean", position=position)
     (value, item), _ = fit_arguments(overload, operands)
-    if overload.evaluate is None or overload.setting is not None or not overload.strict or type_of(item).is_array:
-        raise FeatureNotSupportedError(f"{symbol} of {type_of(value)} does not take ANY or ALL", position=position)
-    arguments = [value, coerce_exactly(array, array_of(type_of(item))), constant(overload.key, TEXT)]
+    if overload.evaluate is None or overload.setting is not None or not overload.strict or item.type.is_array:
+        raise FeatureNotSupportedError(f"{symbol} of {value.type} does not take ANY or ALL", position=position)
+    arguments = [value, coerce_exactly(array, array_of(item.type)), constant(overload.key, TEXT)]
     return make_call("QUANTIFIED", [*arguments, constant(not isinstance(right, exp.Any), BOOL)], position)

@@ -5,25 +5,12 @@ Invariants:
 """
 
 import difflib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from operator import attrgetter
 from typing import Any
 
-from sqlglot import exp
+import msgspec
 
-from dsdb.sql.bind.bound import (
-    arguments_of,
-    call,
-    call_by_key,
-    call_of,
-    constant,
-    constant_of,
-    is_constant,
-    nullable_of,
-    overload_of,
-    session_number,
-    type_of,
-)
-from dsdb.sql.bind.facts import MEANT_TYPE, ORIGIN
 from dsdb.sql.bind.literal_parameters import of_literals
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
@@ -49,23 +36,23 @@ from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.absent import why_absent
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
-from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, Overload, Volatility, choose
+from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, TYPE_CODES, Overload, Volatility, choose
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.functions.texts.letter_cases import IN_ASCII, IN_LOCALE
-from dsdb.sql.parse.trees import at_position
+from dsdb.sql.ir.scalars import Call, Scalar, call, call_by_key, constant, constant_of, is_constant, nullable_of, session_number, type_of
 from dsdb.sql.types.collation import CODE_POINTS, INDETERMINATE, Collation, named, order_of, sort_key_of
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
 
-def choose_overload(name: str, arguments: Sequence[exp.Expr], position: int | None) -> Overload:
+def choose_overload(name: str, arguments: Sequence[Scalar], position: int | None) -> Overload:
     """Return the overload for bound arguments.
 
     Raises: UndefinedFunctionError, AmbiguousFunctionError, FeatureNotSupportedError (for functions that only Postgres has).
     """
-    types = tuple([type_of(argument) for argument in arguments])
+    types = tuple([argument.type for argument in arguments])
     try:
         overload = choose(name, types)
     except AmbiguousFunctionError as error:
@@ -96,7 +83,7 @@ def choose_overload(name: str, arguments: Sequence[exp.Expr], position: int | No
 _SORTING = frozenset({"min", "max", "greatest", "least", "percentile_disc"})
 
 
-def fit_arguments(overload: Overload, arguments: Sequence[exp.Expr]) -> tuple[list[exp.Expr], SqlType | None]:
+def fit_arguments(overload: Overload, arguments: Sequence[Scalar]) -> tuple[list[Scalar], SqlType | None]:
     """Convert bound arguments to the overload's types.  Return them, and the type of the `any` arguments or None."""
     fitted = list(arguments)
     if "anyarray" in overload.arguments:
@@ -122,19 +109,17 @@ def fit_arguments(overload: Overload, arguments: Sequence[exp.Expr]) -> tuple[li
         elif code != "any":
             wanted = type_of_code(code)
             # A function of text gets a CHAR without its trailing blanks, which an assignment cast removes.
-            context = CastContext.ASSIGNMENT if type_of(node).name is TypeName.CHAR else CastContext.IMPLICIT
-            is_fitting = type_of(node).name is wanted.name and not wanted.is_array
+            context = CastContext.ASSIGNMENT if node.type.name is TypeName.CHAR else CastContext.IMPLICIT
+            is_fitting = node.type.name is wanted.name and not wanted.is_array
             fitted[index] = node if is_fitting else coerce(node, NUMERIC if code == "numeric" else wanted, context)
             fitted[index] = without_relabelling(fitted[index])
     return fitted, common
 
 
-def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.Expr], SqlType]:
+def _fit_items(overload: Overload, arguments: list[Scalar]) -> tuple[list[Scalar], SqlType]:
     """Convert arrays, and the values that go with them, to the type that their items have in common."""
     codes = [overload.argument(index) for index in range(len(arguments))]
-    items = [
-        type_of(node).element if code == "anyarray" and type_of(node).element else type_of(node) for node, code in zip(arguments, codes)
-    ]
+    items = [node.type.element if code == "anyarray" and node.type.element else node.type for node, code in zip(arguments, codes)]
     given = [
         item
         for item, node, code in zip(items, arguments, codes)
@@ -164,7 +149,7 @@ _ORDERING = _SORTING | _SORTING_ITEMS | {"array_sort", "width_bucket"}
 class _Values(Sequence[Any]):
     """The values of a call's arguments, or NOT_CONSTANT.  Only reading one pins its literal."""
 
-    def __init__(self, arguments: Sequence[exp.Expr]) -> None:
+    def __init__(self, arguments: Sequence[Scalar]) -> None:
         self._arguments = arguments
 
     def __len__(self) -> int:
@@ -175,9 +160,9 @@ class _Values(Sequence[Any]):
         return constant_of(node) if is_constant(node) else NOT_CONSTANT
 
 
-def result_type(overload: Overload, arguments: Sequence[exp.Expr], common: SqlType | None) -> SqlType:
+def result_type(overload: Overload, arguments: Sequence[Scalar], common: SqlType | None) -> SqlType:
     """Return the type of a call.  common: the type of the `any` arguments, from `fit_arguments`."""
-    types = [type_of(argument) for argument in arguments]
+    types = [argument.type for argument in arguments]
     if overload.result_rule is not None:
         return overload.result_rule(types, _Values(arguments))
     if overload.result in RANGE_CODES:
@@ -196,14 +181,17 @@ def result_type(overload: Overload, arguments: Sequence[exp.Expr], common: SqlTy
     return SqlType(TYPE_CODES[overload.result])
 
 
-def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) -> exp.Expr:
+_meant_type_of = attrgetter("meant_type")
+
+
+def make_call(name: str, arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make a call node from bound arguments.
 
     Raises: UndefinedFunctionError, FeatureNotSupportedError, DatatypeMismatchError.
     """
-    if any(type_of(node).is_array or type_of(node).is_json for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
+    if any(node.type.is_array or node.type.is_json for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
         arguments = adapted_parameters(arguments)
-    if any(map(MEANT_TYPE.is_on, arguments)) and choose(name, tuple(map(type_of, arguments))) is None:
+    if any(map(_meant_type_of, arguments)) and choose(name, tuple(map(type_of, arguments))) is None:
         arguments = list(map(as_meant, arguments))
     overload = choose_overload(name, arguments, position)
     is_collated = has_collation(arguments)
@@ -216,7 +204,7 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
         return make_call(IN_LOCALE[name], [*arguments, constant(cases, TEXT)], position)
     fitted, common = fit_arguments(overload, arguments)
     if (ilike := ilike_in_collation(overload, fitted, collation)) is not None:
-        return at_position(ilike, position)
+        return ilike.at(position)
     fitted = with_letters_of(overload, fitted, collation)
     if is_collated and common is not None:
         fitted = in_order_of(collation, fitted)
@@ -229,13 +217,10 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
         fitted.append(session_number())
     if overload.setting is not None:
         fitted.append(make_call(overload.setting_reader, [constant(overload.setting, TEXT)], None))
-    node = exp.Anonymous(this=name, expressions=fitted)
-    may_be_null = overload.may_add_null or overload.reads_catalog or any(nullable_of(argument) for argument in fitted)
+    may_be_null = overload.may_add_null or overload.reads_catalog or any(argument.is_nullable for argument in fitted)
     nullable = not overload.never_null and may_be_null
-    result = call(node, overload.key, result_type(overload, fitted, common).with_collation(collation), nullable=nullable)
-    if overload.has_effect or overload.volatility is Volatility.VOLATILE:
-        ORIGIN.set(result, object())
-    return at_position(result, position)
+    result = call(overload, fitted, result_type(overload, fitted, common).with_collation(collation), nullable=nullable, position=position)
+    return msgspec.structs.replace(result, origin=object()) if overload.has_effect or overload.volatility is Volatility.VOLATILE else result
 
 
 def _letter_cases(collation: Collation | None) -> str:
@@ -249,25 +234,25 @@ def _letter_cases(collation: Collation | None) -> str:
     return CODE_POINTS if locale is not None and collation.name in ("C", "POSIX") else ""
 
 
-def fold_time(node: exp.Expr) -> exp.Expr:
+def fold_time(node: Scalar) -> Scalar:
     """Fold a date or timestamp computed from constants, such as DATE '1998-12-01' - INTERVAL '90' DAY, so that the planner knows it."""
-    arguments = arguments_of(node)
-    if type_of(node).name not in (TypeName.DATE, TypeName.TIMESTAMP) or any(map(nullable_of, arguments)):
+    arguments = node.operands
+    if not isinstance(node, Call) or node.type.name not in (TypeName.DATE, TypeName.TIMESTAMP) or any(map(nullable_of, arguments)):
         return node
-    evaluate = overload_of(node).evaluate
+    evaluate = node.overload.evaluate
     assert evaluate is not None, node
-    if (computed := of_literals(arguments, type_of(node), evaluate)) is not None or not all(map(is_constant, arguments)):
+    if (computed := of_literals(arguments, node.type, evaluate)) is not None or not all(map(is_constant, arguments)):
         return computed or node
     values = [constant_of(argument) for argument in arguments]
     try:
-        return constant(evaluate(*values), type_of(node))
+        return constant(evaluate(*values), node.type)
     except SqlError:
         return node  # the error is raised if a row evaluates the expression
 
 
-def without_longer_cast(node: exp.Expr) -> exp.Expr:
+def without_longer_cast(node: Scalar) -> Scalar:
     """Convert a bound value, or array, to the text that clients get, if its cast to TEXT would add to that."""
-    return make_call("AS_SHOWN", [node], None) if (type_of(node).element or type_of(node)).definition.has_longer_cast else node
+    return make_call("AS_SHOWN", [node], None) if (node.type.element or node.type).definition.has_longer_cast else node
 
 
 _SEARCHES = {
@@ -287,29 +272,16 @@ def _check_collation(name: str, collation: Collation) -> None:
     raise FeatureNotSupportedError(f"nondeterministic collations are not supported for {search}", hint='Add COLLATE "default".')
 
 
-def equality_key(node: exp.Expr) -> exp.Expr:
+def equality_key(node: Scalar) -> Scalar:
     """Return a value that is the same for all spellings of a bound value."""
-    return make_call("CANONICAL" if type_of(node).is_numeric or type_of(node).is_json else "KEY_BYTES", [node], None)
+    return make_call("CANONICAL" if node.type.is_numeric or node.type.is_json else "KEY_BYTES", [node], None)
 
 
-def canonical_value(node: exp.Expr) -> exp.Expr | None:
+def canonical_value(node: Scalar) -> Scalar | None:
     """Give a bound value of a type that `has_spellings` the spelling that all equal values get; None if its type has no such spelling."""
-    type_ = type_of(node)
+    type_ = node.type
     if any(each.has_key_bytes and not each.is_json for each in types_within(type_)):
         return None
     if not (type_.element or type_).is_row:
         return make_call("CANONICAL", [node], None)
-    return call_by_key("ROW_CANONICAL(each)", [node], type_, nullable=nullable_of(node))
-
-
-def is_null_with(node: exp.Expr, is_subject: Callable[[exp.Expr], bool]) -> bool:
-    """Return whether a bound expression is NULL if some part of it, the subject, is."""
-    if is_subject(node):
-        return True
-    match node:
-        case exp.EQ() | exp.NEQ() | exp.LT() | exp.LTE() | exp.GT() | exp.GTE():
-            return is_null_with(node.this, is_subject) or is_null_with(node.expression, is_subject)
-        case exp.In() | exp.Not() | exp.Cast() if not is_constant(node):
-            return is_null_with(node.this, is_subject)
-    key = call_of(node)
-    return key is not None and OVERLOADS[key].strict and any(is_null_with(argument, is_subject) for argument in arguments_of(node))
+    return call_by_key("ROW_CANONICAL(each)", [node], type_, nullable=node.is_nullable)

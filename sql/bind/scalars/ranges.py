@@ -5,13 +5,13 @@ int4range(a, b)  ─▶  RANGE_OF(a, b, '[)')              int4multirange(r, s) 
 
 from collections.abc import Sequence
 
-from dsdb.sql.bind.bound import Scalar, call_by_key, constant, nullable_of, type_of
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.ir.scalars import Scalar, call_by_key, constant
 from dsdb.sql.types.builtin.ranges import family_of
 from dsdb.sql.types.sql_type import TEXT, SqlType, array_of
 
@@ -25,7 +25,7 @@ def constructed(target: SqlType, arguments: Sequence[Scalar]) -> Scalar | None:
         arguments, wanted = [*arguments, constant("[)", TEXT)][:3], [family.subtype, family.subtype, TEXT]
     else:
         return None
-    if not all(is_unknown(node) or cast_context(type_of(node), type_) is CastContext.IMPLICIT for node, type_ in zip(arguments, wanted)):
+    if not all(is_unknown(node) or cast_context(node.type, type_) is CastContext.IMPLICIT for node, type_ in zip(arguments, wanted)):
         return None
     if target.ranges is not None and current_notes() is not None:
         # A stored text would keep the name, and not follow the type.
@@ -42,12 +42,12 @@ def constructed(target: SqlType, arguments: Sequence[Scalar]) -> Scalar | None:
 def multirange_of(ranges: Scalar, target: SqlType) -> Scalar:
     """Make the union of a bound array of ranges."""
     given = coerce(ranges, array_of(family_of(target).single))
-    return call_by_key("MULTIRANGE_OF(each)", [given], target, nullable=nullable_of(given))
+    return call_by_key("MULTIRANGE_OF(each)", [given], target, nullable=given.is_nullable)
 
 
 def as_array_of_ranges(node: Scalar) -> Scalar:
     """Convert a bound multirange to the array of its ranges.  Other values stay as they are."""
-    if not type_of(node).definition.is_multirange:
+    if not node.type.definition.is_multirange:
         return node
-    result = array_of(family_of(type_of(node)).single)
-    return call_by_key("RANGES_OF(each)", [node], result, nullable=nullable_of(node))
+    result = array_of(family_of(node.type).single)
+    return call_by_key("RANGES_OF(each)", [node], result, nullable=node.is_nullable)

@@ -8,7 +8,6 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_by_key, column, conjunction, constant, null_test, type_of
 from dsdb.sql.bind.facts import FIELD_PLACE, SELECTION
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
 from dsdb.sql.bind.scalars.coerce import coerce_exactly
@@ -24,6 +23,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.functions.newer_names import SYNTAX_CALLS
+from dsdb.sql.ir.scalars import Scalar, call_by_key, column, conjunction, constant, null_test, type_of
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, own_position
@@ -31,11 +31,11 @@ from dsdb.sql.types.sql_type import INT, SqlType, array_of, row_of
 
 
 @rule(exp.Tuple)
-def _bind_row(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_row(node: exp.Expr, binder: Binder) -> Scalar:
     return make_row([binder.bind(item) for item in without_stars(node.expressions, binder.bind)])
 
 
-def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr]) -> list[exp.Expr]:
+def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], Scalar]) -> list[exp.Expr]:
     """Replace each `t.*` and `(x).*` in a parsed list by the fields that it stands for."""
     found: list[exp.Expr] = []
     for node in nodes:
@@ -44,7 +44,7 @@ def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr
             found.append(node)
             continue
         row = node if is_of_table else node.this
-        type_ = type_of(bind(row))
+        type_ = bind(row).type
         if type_.fields is None:
             problem = "record type has not been registered" if type_.is_row else f"type {type_} is not composite"
             raise WrongObjectTypeError(problem, position=position_of(node))
@@ -56,7 +56,7 @@ def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr
     return found
 
 
-def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> exp.Expr | None:
+def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> Scalar | None:
     """Bind the row of the table that a dotted name refers to; None if there is no such table."""
     found = binder.scope.row_of(parts)
     if found is None:
@@ -64,7 +64,7 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
     if (notes := current_notes()) is not None:
         notes.rows.add(position)
 
-    def bound(each: ScopeColumn) -> exp.Expr:
+    def bound(each: ScopeColumn) -> Scalar:
         return column(each.engine_name, each.type, nullable=each.nullable, position=position)
 
     items = list(map(bound, found.columns))
@@ -74,7 +74,7 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
 
 
 @rule(exp.Dot)
-def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_dot(node: exp.Expr, binder: Binder) -> Scalar:
     schema, named = node.this, node.expression
     if call_in(node) is not None:
         return binder.bind(named)
@@ -83,21 +83,21 @@ def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
     if not FIELD_PLACE.is_on(node) and (own := _column_of_table(node, binder)) is not None:
         return own
     row = binder.bind(schema)
-    if isinstance(named, exp.Star) and type_of(row).is_row:
+    if isinstance(named, exp.Star) and row.type.is_row:
         return row
     place = FIELD_PLACE.get(node)
-    place = place_of_field(type_of(row), named.name, position_of(node)) if place is None else place
+    place = place_of_field(row.type, named.name, position_of(node)) if place is None else place
     if place is not None:
         if SELECTION.is_on(node) and (notes := current_notes()) is not None:
-            notes.selections[SELECTION.of(node)] = type_of(row).row_type_id
+            notes.selections[SELECTION.of(node)] = row.type.row_type_id
         return field_of(row, place)
     called = call_on_row(named.name, schema, binder)
     if called is None:
-        raise no_such_field(type_of(row), "*" if isinstance(named, exp.Star) else named.name, position_of(node))
+        raise no_such_field(row.type, "*" if isinstance(named, exp.Star) else named.name, position_of(node))
     return called
 
 
-def _column_of_table(node: exp.Expr, binder: Binder) -> exp.Expr | None:
+def _column_of_table(node: exp.Expr, binder: Binder) -> Scalar | None:
     """Bind `(t).a` as the column `t.a`, which a stored query follows when it is renamed; None for other fields."""
     row, position = node.this.unnest(), position_of(node)
     if not isinstance(row, exp.Column) or len(row.parts) != 1 or isinstance(node.expression, exp.Star):
@@ -113,7 +113,7 @@ def _column_of_table(node: exp.Expr, binder: Binder) -> exp.Expr | None:
     return None
 
 
-def call_on_row(name: str, row: exp.Expr, binder: Binder) -> exp.Expr | None:
+def call_on_row(name: str, row: exp.Expr, binder: Binder) -> Scalar | None:
     """Bind `row.name` as the call name(row); None if no function takes the parsed row."""
     if name in SYNTAX_CALLS and not (binder.context.names and binder.context.names.routines((name,))):
         return None
@@ -140,10 +140,10 @@ def no_such_field(type_: SqlType, name: str, position: int | None) -> UndefinedC
     return UndefinedColumnError(f'could not identify column "{name}" in record data type', position=position)
 
 
-def bind_with_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def bind_with_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind WITH_FIELD(row, value, name, …), which `SET row.name = value` stands for.  The names exist."""
     row, value = binder.bind(arguments[0]), binder.bind(arguments[1])
-    type_, places = type_of(row), list[int]()
+    type_, places = row.type, list[int]()
     for name in arguments[2:]:
         assert type_.fields is not None, type_
         places.append(type_.fields.names.index(name.name))
@@ -151,8 +151,6 @@ def bind_with_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     try:
         value = coerce_exactly(value, type_)
     except DatatypeMismatchError:
-        message = f'subfield "{arguments[-1].name}" is of type {type_.general_name} but expression is of type {type_of(value).general_name}'
+        message = f'subfield "{arguments[-1].name}" is of type {type_.general_name} but expression is of type {value.type.general_name}'
         raise DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(node)) from None
-    return call_by_key(
-        "ROW_WITH_FIELD(each,int4[],each)", [row, constant(tuple(places), array_of(INT)), value], type_of(row), nullable=False
-    )
+    return call_by_key("ROW_WITH_FIELD(each,int4[],each)", [row, constant(tuple(places), array_of(INT)), value], row.type, nullable=False)

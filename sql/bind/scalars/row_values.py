@@ -11,59 +11,75 @@ Not here: the rules for the syntax (`records`).
 
 from collections.abc import Callable, Sequence
 
-from sqlglot import exp
+import msgspec
 
-from dsdb.sql.bind.bound import branches_of, call_by_key, call_of, case_of, constant, constant_of, else_of, has_value, type_of
-from dsdb.sql.bind.facts import HAS_FREE_ITEMS, IS_JOINED_ROW
 from dsdb.sql.errors import DatatypeMismatchError
+from dsdb.sql.ir.scalars import (
+    Call,
+    Case,
+    ColumnRef,
+    Constant,
+    Parameter,
+    Scalar,
+    call_by_key,
+    call_of,
+    case_of,
+    constant,
+    constant_of,
+    type_of,
+)
 from dsdb.sql.types.sql_type import BOOL, INT, RECORD, TEXT, RowFields, SqlType, row_of
 
 _ROW = "ROW(each...)"
 
 
-def make_row(items: Sequence[exp.Expr], type_: SqlType | None = None) -> exp.Expr:
+def make_row(items: Sequence[Scalar], type_: SqlType | None = None) -> Call:
     """Make a row of bound items.  type_: its fields have the items' types; without it they are named f1, f2, …."""
     if type_ is None:
-        types = [TEXT if type_of(item).is_unknown else type_of(item) for item in items]
+        types = [TEXT if item.type.is_unknown else item.type for item in items]
         type_ = row_of([f"f{number}" for number in range(1, len(items) + 1)], types)
     return call_by_key(_ROW, items, type_, nullable=False)
 
 
-def items_of_row(node: exp.Expr) -> list[exp.Expr] | None:
+def items_of_row(node: Scalar) -> list[Scalar] | None:
     """Return the items of a node of `make_row`; None for other nodes."""
-    return list(node.expressions) if call_of(node) == _ROW else None
+    return list(node.operands) if call_of(node) == _ROW else None
 
 
-def null_unless_joined(row: exp.Expr, is_absent: exp.Expr) -> exp.Expr:
+def null_unless_joined(row: Scalar, is_absent: Scalar) -> Scalar:
     """Make the row of a table that an outer join may not find.  It is NULL then, and not a row of NULLs."""
-    return IS_JOINED_ROW.put(case_of([(is_absent, constant(None, type_of(row)))], row, type_of(row)))
+    return msgspec.structs.replace(case_of([(is_absent, constant(None, row.type))], row, row.type), is_joined_row=True)
 
 
-def joined_row(node: exp.Expr) -> tuple[exp.Expr, exp.Expr] | None:
+def joined_row(node: Scalar) -> tuple[Scalar, Scalar] | None:
     """Return the arguments of `null_unless_joined` for one of its nodes; None for other nodes."""
-    return (else_of(node), branches_of(node)[0][0]) if IS_JOINED_ROW.is_on(node) else None
+    return (node.default, node.operands[0]) if isinstance(node, Case) and node.is_joined_row else None
 
 
-def field_of(row: exp.Expr, place: int) -> exp.Expr:
+def field_of(row: Scalar, place: int) -> Scalar:
     """Make the field of a bound row whose type has fields.  place: from 0."""
-    fields = type_of(row).fields
+    fields = row.type.fields
     assert fields is not None, row
     type_ = fields.types[place]
-    if has_value(row):
+    if isinstance(row, Constant):
         value = constant_of(row)
         return constant(value[place] if isinstance(value, tuple) else None, type_)
     items = items_of_row(row if (joined := joined_row(row)) is None else joined[0])
-    if items is not None and type_of(items[place]) == type_ and (HAS_FREE_ITEMS.is_on(row) or all(map(_can_be_left_out, items))):
+    if (
+        items is not None
+        and items[place].type == type_
+        and ((isinstance(row, Call) and row.has_free_items) or all(map(_can_be_left_out, items)))
+    ):
         return items[place]
     return call_by_key("ROW_FIELD(each,int4)", [row, constant(place, INT)], type_, nullable=True)
 
 
-def _can_be_left_out(item: exp.Expr) -> bool:
+def _can_be_left_out(item: Scalar) -> bool:
     """Tell whether nothing but its value depends on an item.  An aggregate, for one, decides on the number of rows."""
-    return has_value(item) or isinstance(item, exp.Column | exp.Parameter)
+    return isinstance(item, Constant | ColumnRef | Parameter)
 
 
-def row_is_null(row: exp.Expr, *, is_negated: bool) -> exp.Expr:
+def row_is_null(row: Scalar, *, is_negated: bool) -> Scalar:
     """Make IS NULL or IS NOT NULL of a bound row, which test all its fields."""
     return call_by_key("ROW_IS_NULL(each,bool)", [row, constant(is_negated, BOOL)], BOOL, nullable=False)
 
@@ -90,13 +106,13 @@ def _are_alike(one: SqlType, other: SqlType) -> bool:
     return one.is_unknown or other.is_unknown or one.name is other.name or (one.is_integer and other.is_integer)
 
 
-def with_open_fields(row: exp.Expr) -> SqlType:
+def with_open_fields(row: Scalar) -> SqlType:
     """Return the type of a bound node, with UNKNOWN for each field of a written row whose item has no type yet."""
-    type_, items = type_of(row), items_of_row(row)
+    type_, items = row.type, items_of_row(row)
     return type_ if items is None or type_.fields is None or type_.row_type_id else row_of(type_.fields.names, map(type_of, items))
 
 
-def check_comparable(left: exp.Expr, right: exp.Expr, position: int | None) -> None:
+def check_comparable(left: Scalar, right: Scalar, position: int | None) -> None:
     """Check that two bound rows have fields of the same types.  Raises DatatypeMismatchError."""
     _check_fields(with_open_fields(left).fields, with_open_fields(right).fields, position)
 

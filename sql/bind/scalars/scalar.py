@@ -1,7 +1,7 @@
 """Binds scalar expressions: finds the column of each name, the overload of each call and the type of each node.
 
-    parsed tree ─▶ bind_scalar ─▶ bound tree ─▶ engine_sql (`dsdb.sql.bind.render`)
-                                            └─▶ compile_scalar (`dsdb.sql.bind.scalars.evaluate`)
+    parsed tree ─▶ bind_scalar ─▶ bound tree ─▶ engine_sql (`dsdb.sql.duckdb.printer`)
+                                            └─▶ compile_scalar (`dsdb.sql.ir.evaluate`)
 
 Binding does not change the parsed tree.  now() and similar functions become extra parameters after the client's (STATEMENT_VALUES).  So a
 plan can be reused, and all parts of one execution see the same time.
@@ -15,13 +15,14 @@ from dsdb.sql.bind.scalars import calls, conditions, leaves, operators, records,
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, Scope
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.routines import operators as user_operators
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.sql_type import SqlType
 
 RULE_FILES = (leaves, operators, conditions, special_syntax, calls, records, user_operators)
 """Importing these modules registers their rules."""
 
 
-def bind_scalar(expr: exp.Expr, scope: Scope, context: BindContext, *, expected: SqlType | None = None) -> exp.Expr:
+def bind_scalar(expr: exp.Expr, scope: Scope, context: BindContext, *, expected: SqlType | None = None) -> Scalar:
     """Bind one expression.
 
     expected: the type to which the result is implicitly cast.  Without it, the type of a NULL, quoted literal or parameter can be UNKNOWN.

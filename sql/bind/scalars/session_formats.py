@@ -20,12 +20,12 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
-from dsdb.sql.bind.bound import Scalar, call_by_key, constant, constant_of, is_constant, nullable_of, type_of
 from dsdb.sql.functions.casts import cast_context, cast_function, chained
 from dsdb.sql.functions.rows.casts import row_cast
 from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.functions.times.time_zones import ZONE_CASTS, cast_items
 from dsdb.sql.functions.times.to_char import shows_zone
+from dsdb.sql.ir.scalars import Scalar, call_by_key, constant, constant_of, is_constant
 from dsdb.sql.types.sql_type import CASTS, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, FORMAT_SETTINGS, Formats
 from dsdb.sql.types.text_format import text_reader, text_writer
@@ -75,7 +75,7 @@ def to_local(node: Scalar, zone: TimeZone) -> Scalar:
     if is_constant(node):
         value = constant_of(node)
         return constant(zone.to_local(value) if isinstance(value, int) else None, TIMESTAMP)
-    return call_by_key("timezone(text,timestamptz)", [_name(zone), node], TIMESTAMP, nullable=nullable_of(node))
+    return call_by_key("timezone(text,timestamptz)", [_name(zone), node], TIMESTAMP, nullable=node.is_nullable)
 
 
 def to_moment(node: Scalar, zone: TimeZone) -> Scalar:
@@ -83,7 +83,7 @@ def to_moment(node: Scalar, zone: TimeZone) -> Scalar:
     if is_constant(node):
         value = constant_of(node)
         return constant(zone.to_utc(value) if isinstance(value, int) else None, TIMESTAMPTZ)
-    return call_by_key("timezone(text,timestamp)", [_name(zone), node], TIMESTAMPTZ, nullable=nullable_of(node))
+    return call_by_key("timezone(text,timestamp)", [_name(zone), node], TIMESTAMPTZ, nullable=node.is_nullable)
 
 
 def text_parser(type_: SqlType) -> Callable[[str], Datum]:
@@ -122,7 +122,7 @@ def _formatted_cast(source: SqlType, target: SqlType) -> Callable[[Any], Any] | 
 
 def cast_in_formats(node: Scalar, target: SqlType, cast: Callable[[Scalar, SqlType], Scalar]) -> Scalar | None:
     """Cast a node in the present formats; None if the cast does not depend on them.  cast: the cast in the defaults."""
-    formats, source = _formats.get(), type_of(node)
+    formats, source = _formats.get(), node.type
     if formats == DEFAULT_FORMATS:
         return None
     items = (source.element or source, target.element or target)
@@ -140,7 +140,7 @@ def cast_in_formats(node: Scalar, target: SqlType, cast: Callable[[Scalar, SqlTy
 def formatted_call(name: str, node: Scalar, result: SqlType) -> Scalar:
     """Make a call of a function of `define_formatted`."""
     arguments = [node, constant("|".join(_formats.get()).removesuffix(f"|{DEFAULT_FORMATS.float_digits}"), TEXT)]
-    return call_by_key(f"{name}(each,text)", arguments, result, nullable=nullable_of(node))
+    return call_by_key(f"{name}(each,text)", arguments, result, nullable=node.is_nullable)
 
 
 def define_formatted(name: str, make: Callable[[SqlType, SqlType], Callable[[Any], Any]]) -> None:
@@ -209,18 +209,18 @@ def _zone_cast(before: SqlType, after: SqlType, zone: TimeZone) -> Callable[[Any
 
 def _cast_in_zone(node: Scalar, target: SqlType, zone: TimeZone, cast: Callable[[Scalar, SqlType], Scalar]) -> Scalar | None:
     """Cast a node to or from TIMESTAMPTZ or its array; None for a cast that does not depend on the zone.  cast: the cast without a zone."""
-    way = _way_through_zone(type_of(node), target)
+    way = _way_through_zone(node.type, target)
     if way is None:
         return None
     before, after = way
-    node = node if type_of(node).plain == before else cast(node, before)
+    node = node if node.type.plain == before else cast(node, before)
     if is_constant(node):
         value = constant_of(node)
         return cast(constant(None if value is None else _zone_cast(before, after, zone)(value), after), target)
     codes = _codes(before, after)
     name = f"ITEMS_IN_ZONE_AS_{codes[1].upper()}" if before.is_array else _SCALAR_CASTS.get(codes, "timezone")
     key = f"{name}(text,{codes[0]}{'[]' if before.is_array else ''})"
-    return cast(call_by_key(key, [_name(zone), node], after, nullable=nullable_of(node)), target)
+    return cast(call_by_key(key, [_name(zone), node], after, nullable=node.is_nullable), target)
 
 
 MakeCall = Callable[[str, Sequence[Scalar]], Scalar]
@@ -243,7 +243,7 @@ def call_in_zone(key: str, arguments: Sequence[Scalar], zone: TimeZone, make: Ma
         case "make_timestamptz(int4,int4,int4,int4,int4,float8)":
             return make(name, [*arguments, _name(zone)])
         case "age(timestamptz,timestamptz)" | "to_char(timestamptz,text)":
-            return make(name, [to_local(node, zone) if type_of(node).name is TypeName.TIMESTAMPTZ else node for node in arguments])
+            return make(name, [to_local(node, zone) if node.type.name is TypeName.TIMESTAMPTZ else node for node in arguments])
         case "to_timestamp(text,text)":
             return make("TIMESTAMP_IN_ZONE", [*arguments, _name(zone)])
         case "date_trunc(text,timestamptz)" | "date_add(timestamptz,interval)" | "date_subtract(timestamptz,interval)":

@@ -11,13 +11,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, case_of, constant, constant_of, is_constant, mark, type_of
-from dsdb.sql.bind.facts import HAS_FREE_ITEMS
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_exactly, is_unknown
-from dsdb.sql.bind.scalars.conditions import negated
 from dsdb.sql.bind.scalars.json_records import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
@@ -38,6 +36,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
+from dsdb.sql.ir.scalars import Scalar, call, case_of, constant, constant_of, is_constant, negated, type_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.search.documents import TSVECTOR
@@ -69,7 +68,7 @@ _CLAUSES = ("SELECT", "ORDER BY", "GROUP BY")
 """The clauses whose expressions may return sets."""
 _HINT = "Move the set-returning function into FROM."
 
-Columns: TypeAlias = list[tuple[str, exp.Expr]]
+Columns: TypeAlias = list[tuple[str, Scalar]]
 """The columns of a function, each with its name.  An only column may have none."""
 
 
@@ -78,7 +77,7 @@ def is_set_returning(node: exp.Expr) -> bool:
     return isinstance(node, exp.Anonymous) and node.name in SET_FUNCTIONS
 
 
-def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr], position: int | None) -> Columns:
+def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], Scalar], position: int | None) -> Columns:
     """Bind a call of one of SET_FUNCTIONS.  bind: binds an argument.  Raises SqlErrors about the arguments."""
     if any(isinstance(node, exp.Array) and not node.expressions for node in nodes):
         hint = "Explicitly cast to the desired type, for example ARRAY[]::integer[]."
@@ -98,7 +97,7 @@ def check_set_place(node: exp.Expr, binder: Binder) -> None:
         raise FeatureNotSupportedError(f"set-returning functions are not allowed in {place}", hint=_HINT, position=position_of(node))
 
 
-def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Scalar:
     """Bind such a call as one value.  Raises FeatureNotSupportedError."""
     name, position = node.name, position_of(node)
     check_set_place(node, binder)
@@ -108,33 +107,33 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
         return values[0]
     if name == UNNEST and len(arguments) > 1:
         raise _no_such_function(name, list(map(binder.bind, arguments)), position, "It takes several arrays only in FROM.")
-    return HAS_FREE_ITEMS.put(make_row(values, row_of([field for field, _ in columns], map(type_of, values))))
+    return msgspec.structs.replace(make_row(values, row_of([field for field, _ in columns], map(type_of, values))), has_free_items=True)
 
 
 def _is_coalesce(node: exp.Expr | None) -> bool:
     return isinstance(node, exp.Anonymous) and node.name == "coalesce"
 
 
-def _set_call(name: str, arguments: list[exp.Expr], type_: SqlType) -> exp.Expr:
+def _set_call(name: str, arguments: list[Scalar], type_: SqlType) -> Scalar:
     """Make a call of one of the executors' functions.  type_: of its values, which are stored as those of the overload are."""
-    overloads = [each for each in BY_NAME[name] if name != SERIES or each.result == short_name(type_of(arguments[0]))]
-    return call(exp.Anonymous(this=name, expressions=arguments), (overloads or BY_NAME[name])[0].key, type_, nullable=True)
+    overloads = [each for each in BY_NAME[name] if name != SERIES or each.result == short_name(arguments[0].type)]
+    return call((overloads or BY_NAME[name])[0], arguments, type_, nullable=True)
 
 
-def ordinality() -> exp.Expr:
+def ordinality() -> Scalar:
     """Make the call that numbers the rows of the functions beside it."""
     return _set_call(ORDINALITY, [], BIGINT)
 
 
-def _no_such_function(name: str, arguments: Sequence[exp.Expr], position: int | None, hint: str | None = None) -> SqlError:
-    types = ", ".join(str(type_of(argument)) for argument in arguments)
+def _no_such_function(name: str, arguments: Sequence[Scalar], position: int | None, hint: str | None = None) -> SqlError:
+    types = ", ".join(str(argument.type) for argument in arguments)
     return UndefinedFunctionError(f"function {name}({types}) does not exist", hint=hint, position=position)
 
 
 # ---- Series ----
 
 
-def _series(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _series(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     types = list(map(type_of, arguments))
     if len(arguments) in (2, 3) and all(type_.is_integer or type_.name is TypeName.UNKNOWN for type_ in types):
         return [("", _integers(arguments, BIGINT if BIGINT in types else INT))]
@@ -162,31 +161,31 @@ def _series(name: str, arguments: list[exp.Expr], position: int | None) -> Colum
     return [("", to_moment(_set_call(SERIES, [to_local(start, zone), to_local(stop, zone), step], TIMESTAMP), zone))]
 
 
-def _series_in_zone(arguments: Sequence[exp.Expr]) -> exp.Expr:
+def _series_in_zone(arguments: Sequence[Scalar]) -> Scalar:
     return _set_call("SERIES_IN_ZONE", list(map(coerce, arguments, (TIMESTAMPTZ, TIMESTAMPTZ, INTERVAL, TEXT))), TIMESTAMPTZ)
 
 
-def _integers(arguments: Sequence[exp.Expr], type_: SqlType) -> exp.Expr:
+def _integers(arguments: Sequence[Scalar], type_: SqlType) -> Scalar:
     """Make a series of integers from its start, its stop and perhaps its step."""
     bounds = [coerce(argument, BIGINT, CastContext.ASSIGNMENT) for argument in arguments]
     return _set_call(SERIES, [*bounds, constant(1, BIGINT)][:3], type_)
 
 
-def _partition_ancestors(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _partition_ancestors(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     """Bind the list of a partition and the tables that it belongs to."""
     found = make_call("PARTITION_ANCESTORS", [_relation_oid(name, arguments, position)], position)
     return [("relid", cast(_items(found), REGCLASS, explicit=True))]
 
 
-def _partition_tree(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _partition_tree(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     oid = _relation_oid(name, arguments, position)
-    relid, parent, is_leaf, level = [_items(make_call("PARTITION_TREE", [copy_of(oid), constant(at, INT)], position)) for at in range(4)]
+    relid, parent, is_leaf, level = [_items(make_call("PARTITION_TREE", [oid, constant(at, INT)], position)) for at in range(4)]
     is_leaf = cast(cast(is_leaf, INT, explicit=True), BOOL, explicit=True)
     relid, parent = [cast(each, REGCLASS, explicit=True) for each in (relid, parent)]
     return [("relid", relid), ("parentrelid", parent), ("isleaf", is_leaf), ("level", cast(level, INT, explicit=True))]
 
 
-def _relation_oid(name: str, arguments: list[exp.Expr], position: int | None) -> exp.Expr:
+def _relation_oid(name: str, arguments: list[Scalar], position: int | None) -> Scalar:
     if len(arguments) != 1:
         raise _no_such_function(name, arguments, position)
     return coerce(coerce(arguments[0], REGCLASS), OID)
@@ -198,25 +197,25 @@ _WITHOUT_ROWS = {
 """The columns of functions that never return a row: each extension has one version."""
 
 
-def _without_rows(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _without_rows(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     if len(arguments) != 1:
         raise _no_such_function(name, arguments, position)
     return [(field, _items(constant((), array_of(type_)))) for field, type_ in _WITHOUT_ROWS[name].items()]
 
 
-def _tablespace_databases(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _tablespace_databases(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     if len(arguments) != 1:
         raise _no_such_function(name, arguments, position)
     return [("", _items(make_call("TABLESPACE_DATABASES", [coerce(arguments[0], OID)], position)))]
 
 
-def _listening_channels(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _listening_channels(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     if arguments:
         raise _no_such_function(name, arguments, position)
     return [("", _items(make_call("LISTENING_CHANNELS", [], position)))]
 
 
-def _open_ids(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _open_ids(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     try:
         return [("", _items(make_call(name.upper().replace("_XIP", "_OPEN"), arguments, position)))]
     except UndefinedFunctionError:
@@ -226,95 +225,95 @@ def _open_ids(name: str, arguments: list[exp.Expr], position: int | None) -> Col
 # ---- Arrays ----
 
 
-def _items(array: exp.Expr) -> exp.Expr:
-    element = type_of(array).element
+def _items(array: Scalar) -> Scalar:
+    element = array.type.element
     assert element is not None, array
     return _set_call("UNNEST", [array], element)
 
 
-def _check_array(name: str, arguments: Sequence[exp.Expr], position: int | None) -> None:
+def _check_array(name: str, arguments: Sequence[Scalar], position: int | None) -> None:
     """Check that the first argument is an array."""
-    if arguments and type_of(arguments[0]).element is not None:
+    if arguments and arguments[0].type.element is not None:
         return
     if not arguments or not is_unknown(arguments[0]):
         raise _no_such_function(name, arguments, position, "It takes an array.")
     if name != UNNEST:
         raise DatatypeMismatchError("could not determine polymorphic type because input has type unknown", position=position)
-    types = ", ".join(str(type_of(argument)) for argument in arguments)
+    types = ", ".join(str(argument.type) for argument in arguments)
     raise AmbiguousFunctionError(f"function unnest({types}) is not unique", hint="Cast the argument to an array.", position=position)
 
 
-def _unnest(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _unnest(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     if list(map(type_of, arguments)) == [TSVECTOR]:
         return _of_search(name, arguments, position)
     arguments = list(map(as_array_of_ranges, arguments))
     _check_array(name, arguments, position)
-    if any(type_of(argument).element is None for argument in arguments):
+    if any(argument.type.element is None for argument in arguments):
         raise UndefinedFunctionError("unnest takes arrays only", hint="Cast the arguments to arrays.", position=position)
     return [(name if len(arguments) > 1 else "", _items(argument)) for argument in arguments]
 
 
-def _subscripts(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _subscripts(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     _check_array(name, arguments, position)
     if len(arguments) not in (2, 3):
         raise FeatureNotSupportedError(f"{name} takes an array and its dimension", position=position)
-    first, last = (make_call(bound, [copy_of(each) for each in arguments[:2]], position) for bound in ("array_lower", "array_upper"))
-    if type_of(arguments[0]).name in VECTORS:
+    first, last = (make_call(bound, arguments[:2], position) for bound in ("array_lower", "array_upper"))
+    if arguments[0].type.name in VECTORS:
         first, last = constant(0, INT), make_call("-", [last, first], position)
     if len(arguments) == 2:
         return [("", _integers([first, last], INT))]
     is_reversed = coerce_condition(arguments[2], name)
 
-    def either(forwards: exp.Expr, backwards: exp.Expr) -> exp.Expr:
-        branches = [(copy_of(is_reversed), copy_of(backwards)), (negated(copy_of(is_reversed)), copy_of(forwards))]
+    def either(forwards: Scalar, backwards: Scalar) -> Scalar:
+        branches = [(is_reversed, backwards), (negated(is_reversed), forwards)]
         return case_of(branches, constant(None, INT), INT)
 
     return [("", _integers([either(first, last), either(last, first), either(constant(1, INT), constant(-1, INT))], INT))]
 
 
-def _pairs(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _pairs(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     """Bind the pairs of item and number that JDBC asks for."""
     _check_array(name, arguments, position)
-    count = make_call("cardinality", [copy_of(arguments[0])], position)
+    count = make_call("cardinality", [arguments[0]], position)
     return [("x", _items(arguments[0])), ("n", _integers([constant(1, INT), count], INT))]
 
 
-def _rights(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _rights(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     _check_array(name, arguments, position)
     right = _items(make_call("ACCESS_RIGHTS", arguments[:1], position))
     fields = {"grantor": OID, "grantee": OID, "privilege_type": TEXT, "is_grantable": BOOL}
-    parts = [make_call("split_part", [copy_of(right), constant(",", TEXT), constant(at, INT)], position) for at in range(1, 5)]
+    parts = [make_call("split_part", [right, constant(",", TEXT), constant(at, INT)], position) for at in range(1, 5)]
     return [(field, part if type_ == TEXT else cast(part, type_, explicit=True)) for (field, type_), part in zip(fields.items(), parts)]
 
 
-def _options(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _options(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     """Bind the names and values of options such as `fillfactor=70`.  One without `=` has no value."""
     if len(arguments) != 1:
         raise _no_such_function(name, arguments, position)
     option = _items(coerce(arguments[0], array_of(TEXT)))
     parts = {"option_name": "^([^=]*)", "option_value": "=(.*)"}
-    return [(field, make_call("substring", [copy_of(option), constant(pattern, TEXT)], position)) for field, pattern in parts.items()]
+    return [(field, make_call("substring", [option, constant(pattern, TEXT)], position)) for field, pattern in parts.items()]
 
 
 # ---- Texts and JSON ----
 
 
-def _of_text(function: str, name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _of_text(function: str, name: str, arguments: list[Scalar], position: int | None) -> Columns:
     """Bind a function that takes a text apart.  function: returns all parts as one value."""
-    if len(arguments) not in (2, 3) or not all(type_of(each).is_text or is_unknown(each) for each in arguments):
+    if len(arguments) not in (2, 3) or not all(each.type.is_text or is_unknown(each) for each in arguments):
         raise _no_such_function(name, arguments, position, "It takes two or three texts.")
     parts = make_call(function, arguments, position)
-    return [("", _items(parts) if type_of(parts).is_array else _set_call("UNPACK_ARRAYS", [parts], array_of(TEXT)))]
+    return [("", _items(parts) if parts.type.is_array else _set_call("UNPACK_ARRAYS", [parts], array_of(TEXT)))]
 
 
 _HSTORE_PARTS = {"skeys": {"": "akeys"}, "svals": {"": "avals"}, "each": {"key": "akeys", "value": "avals"}}
 """For each column, the function that returns its values as an array."""
 
 
-def _of_hstore(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
-    if len(arguments) != 1 or not (is_unknown(arguments[0]) or type_of(arguments[0]).name is TypeName.HSTORE):
+def _of_hstore(name: str, arguments: list[Scalar], position: int | None) -> Columns:
+    if len(arguments) != 1 or not (is_unknown(arguments[0]) or arguments[0].type.name is TypeName.HSTORE):
         raise _no_such_function(name, arguments, position, "It takes an hstore.")
-    return [(column, _items(make_call(function, [copy_of(arguments[0])], position))) for column, function in _HSTORE_PARTS[name].items()]
+    return [(column, _items(make_call(function, [arguments[0]], position))) for column, function in _HSTORE_PARTS[name].items()]
 
 
 _JSON_PARTS: dict[str, tuple[str, tuple[tuple[str, SqlType | None], ...]]] = {
@@ -329,7 +328,7 @@ _JSON_PARTS: dict[str, tuple[str, tuple[tuple[str, SqlType | None], ...]]] = {
 """The function that returns all rows as a JSON array, and the columns with their types; None for the type of the argument."""
 
 
-def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _of_json(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     code, _, kind = name.partition("_")
     document, (function, columns) = JSONB if code == "jsonb" else JSON, _JSON_PARTS[kind]
     if not arguments:
@@ -337,13 +336,13 @@ def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Colu
     rows = make_call(function, [coerce(arguments[0], document), *arguments[1:]], position)
     if len(columns) == 1:
         return [(column, _set_call("UNPACK", [rows], type_ or document)) for column, type_ in columns]
-    return [(column, mark(part, type_ or document)) for (column, type_), part in zip(columns, unpacked_texts(rows, 2))]
+    return [(column, part.with_type(type_ or document)) for (column, type_), part in zip(columns, unpacked_texts(rows, 2))]
 
 
-def unpacked_texts(rows: exp.Expr, width: int) -> list[exp.Expr]:
+def unpacked_texts(rows: Scalar, width: int) -> list[Scalar]:
     """Return the columns for a bound JSON array of rows, each of which is an array of texts."""
     row = _set_call("UNPACK_ARRAYS", [rows], _TEXTS)
-    return [make_call("SUBSCRIPT", [copy_of(row), constant(at + 1, INT)], None) for at in range(width)]
+    return [make_call("SUBSCRIPT", [row, constant(at + 1, INT)], None) for at in range(width)]
 
 
 _TEXTS = array_of(TEXT)
@@ -360,7 +359,7 @@ _SEARCH_PARTS: dict[str, tuple[str, dict[str, SqlType]]] = {
 """The function that returns the texts of all rows as a JSON array, and the types of the columns."""
 
 
-def _of_search(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+def _of_search(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     function, columns = _SEARCH_PARTS[name]
     try:
         parts = unpacked_texts(make_call(function, arguments, position), len(columns))
@@ -369,7 +368,7 @@ def _of_search(name: str, arguments: list[exp.Expr], position: int | None) -> Co
     return [(column, cast(part, type_, explicit=True)) for (column, type_), part in zip(columns.items(), parts)]
 
 
-SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] = {
+SET_FUNCTIONS: dict[str, Callable[[str, list[Scalar], int | None], Columns]] = {
     "generate_series": _series,
     "pg_partition_ancestors": _partition_ancestors,
     "pg_partition_tree": _partition_tree,

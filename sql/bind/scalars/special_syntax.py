@@ -1,9 +1,8 @@
 """Rules that bind special syntax: CASE, CAST, EXTRACT, SUBSTRING … FROM, TRIM, CURRENT_DATE and the like."""
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, is_literal, nullable_of, type_of
-from dsdb.sql.bind.facts import IS_COLLATED, PARAMETER
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.clock_words import FORMAT_OF_CLOCK_WORDS, by_clock
@@ -18,17 +17,13 @@ from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.type_names import information_domain, type_from
 from dsdb.sql.catalog.code.named_types import types_within, without_domains
 from dsdb.sql.catalog.search_path import find_collation
-from dsdb.sql.errors import (
-    DatatypeMismatchError,
-    FeatureNotSupportedError,
-    SqlSyntaxError,
-)
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
+from dsdb.sql.ir.scalars import Comparator, Parameter, Scalar, case_of, constant, constant_of, is_constant, is_literal, nullable_of
 from dsdb.sql.parse.dialect.nodes import collation_parts
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.search.configurations import REGCONFIG
@@ -52,14 +47,14 @@ from dsdb.sql.types.text_format import parse_text
 
 
 @rule(exp.Case)
-def _bind_case(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_case(node: exp.Expr, binder: Binder) -> Scalar:
     operand = None if node.this is None else binder.bind(node.this)
     conditions = []
     for branch in node.args["ifs"]:
         if operand is None:
             conditions.append(binder.bind_condition(branch.this, "CASE/WHEN"))
         else:
-            conditions.append(compare(exp.EQ, copy_of(operand), binder.bind(branch.this), position_of(branch)))
+            conditions.append(compare(Comparator.EQ, operand, binder.bind(branch.this), position_of(branch)))
     default = node.args.get("default")
     values = [binder.bind(branch.args["true"]) for branch in node.args["ifs"]]
     values.append(constant(None, UNKNOWN) if default is None else binder.bind(default))
@@ -68,7 +63,7 @@ def _bind_case(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 @rule(exp.Cast)
-def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if (domain := information_domain(node.args["to"])) is not None and domain.constraint:
         return with_information_check(cast_to(binder.bind(node.this), domain.base), domain)
     target = type_from(node.args["to"], binder.context.find_type)
@@ -80,9 +75,9 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
     return cast_to(with_clock(operand, target, binder), target)
 
 
-def with_clock(operand: exp.Expr, target: SqlType, binder: Binder) -> exp.Expr:
+def with_clock(operand: Scalar, target: SqlType, binder: Binder) -> Scalar:
     """Read a parameter or a variable as the target of its cast, if it is a text in which a word such as `today` can stand."""
-    if not PARAMETER.is_on(operand) or is_literal(operand) or not type_of(operand).is_text or target.shown is not target:
+    if not isinstance(operand, Parameter) or is_literal(operand) or not operand.type.is_text or target.shown is not target:
         return operand
     names = binder.context.names
     has_times = any((each.subtype or each).definition.entry.category == "D" for each in types_within(target))
@@ -96,22 +91,22 @@ def _is_written_out(node: exp.Expr) -> bool:
     return isinstance(items, exp.Array) and bool(items.expressions) and not isinstance(items.expressions[0], exp.Query | exp.Values)
 
 
-def _array_as(node: exp.Expr, element: SqlType, binder: Binder) -> exp.Expr:
+def _array_as(node: exp.Expr, element: SqlType, binder: Binder) -> Scalar:
     """Bind ARRAY[…] in a cast.  Each item is cast by itself, as in ARRAY[1.5, '-infinity']::real[], so they need no common type."""
     items = [_array_as(item, element, binder) if _is_written_out(item) else binder.bind(item) for item in node.unnest().expressions]
-    wanted = array_of(element) if any(type_of(item).is_array for item in items) else element
+    wanted = array_of(element) if any(item.type.is_array for item in items) else element
     return array_of_items(items, position_of(node), lambda item: cast_to(item, wanted))
 
 
-def _read_uncut(text: exp.Expr, target: SqlType) -> exp.Expr:
+def _read_uncut(text: Scalar, target: SqlType) -> Scalar:
     """Read a domain's base type, or an array of it.  Unlike a cast, this does not cut a text that is too long."""
     return coerce(text if is_unknown(text) else cast_to(text, target.plain), target, CastContext.ASSIGNMENT)
 
 
-def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
+def cast_to(operand: Scalar, target: SqlType) -> Scalar:
     """Convert a bound node as CAST does."""
-    source = type_of(operand)
-    is_open_parameter = is_unknown(operand) and PARAMETER.is_on(operand) and not is_literal(operand)
+    source = operand.type
+    is_open_parameter = is_unknown(operand) and isinstance(operand, Parameter) and not is_literal(operand)
     if target.base != target:
         is_read_by_domain = is_open_parameter or (target.domain is None and (source.is_text or source.is_unknown))
         return to_domain(operand, target, _read_uncut if is_read_by_domain else cast_to)
@@ -139,15 +134,15 @@ def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
 
 
 @rule(exp.Extract)
-def _bind_extract(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_extract(node: exp.Expr, binder: Binder) -> Scalar:
     field, source, position = ascii_lower(node.this.name), binder.bind(node.expression), position_of(node)
-    if field in ZONE_FIELDS and type_of(source).definition.is_utc:
+    if field in ZONE_FIELDS and source.type.definition.is_utc:
         return coerce(zone_field(field, source, lambda name, arguments: make_call(name, arguments, position)), decimal_of(20, 0))
     return make_call("extract", [constant(field, TEXT), source], position)
 
 
 @rule(exp.Substring)
-def _bind_substring(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_substring(node: exp.Expr, binder: Binder) -> Scalar:
     arguments = [binder.bind(node.this)]
     start, length = node.args.get("start"), node.args.get("length")
     if start is None and length is None:
@@ -155,24 +150,20 @@ def _bind_substring(node: exp.Expr, binder: Binder) -> exp.Expr:
     arguments.append(constant(1, INT) if start is None else binder.bind(start))
     if length is not None:
         arguments.append(binder.bind(length))
-    if (
-        len(arguments) == 3
-        and all(is_unknown(each) or type_of(each).is_text for each in arguments)
-        and any(map(_is_no_number, arguments[1:]))
-    ):
+    if len(arguments) == 3 and all(is_unknown(each) or each.type.is_text for each in arguments) and any(map(_is_no_number, arguments[1:])):
         return make_call("SUBSTRING_SIMILAR", arguments, position_of(node))
     return make_call("substring", arguments, position_of(node))
 
 
-def _is_no_number(node: exp.Expr) -> bool:
+def _is_no_number(node: Scalar) -> bool:
     """Return whether a text after FROM or FOR is a pattern or an escape character, not a start or a length."""
-    return type_of(node).is_text or (
+    return node.type.is_text or (
         is_constant(node) and constant_of(node) is not None and not str(constant_of(node)).strip().lstrip("-").isdecimal()
     )
 
 
 @rule(exp.Trim)
-def _bind_trim(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_trim(node: exp.Expr, binder: Binder) -> Scalar:
     side = str(node.args.get("position") or "BOTH").upper()
     arguments = [binder.bind(node.this)]
     if node.expression is not None:
@@ -181,38 +172,38 @@ def _bind_trim(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 @rule(exp.StrPosition)
-def _bind_position(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_position(node: exp.Expr, binder: Binder) -> Scalar:
     arguments = [binder.bind(node.this), binder.bind(node.args["substr"])]
     return make_call(
-        "position" if any(type_of(each).is_bits or type_of(each) == BYTEA for each in arguments) else "strpos", arguments, position_of(node)
+        "position" if any(each.type.is_bits or each.type == BYTEA for each in arguments) else "strpos", arguments, position_of(node)
     )
 
 
 @rule(exp.Overlay)
-def _bind_overlay(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_overlay(node: exp.Expr, binder: Binder) -> Scalar:
     parts = [node.this, node.expression, node.args["from_"], node.args.get("for_")]
     return make_call("overlay", [binder.bind(part) for part in parts if part is not None], position_of(node))
 
 
 @rule(exp.Overlaps)
-def _bind_overlaps(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_overlaps(node: exp.Expr, binder: Binder) -> Scalar:
     """Bind (start, end) OVERLAPS (start, length)."""
     position, ends = position_of(node), []
     for period in (node.this, node.expression):
         if not isinstance(period, exp.Tuple) or len(period.expressions) != 2:
             raise SqlSyntaxError("OVERLAPS takes two pairs: (start, end) OVERLAPS (start, end)", position=position)
         start, end = [binder.bind(part) for part in period.expressions]
-        ends += [start, make_call("+", [copy_of(start), end], position) if type_of(end) == INTERVAL else end]
+        ends += [start, make_call("+", [start, end], position) if end.type == INTERVAL else end]
     return make_call("OVERLAPS", ends, position)
 
 
 @rule(exp.AtTimeZone)
-def _bind_zone(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_zone(node: exp.Expr, binder: Binder) -> Scalar:
     return make_call("timezone", [binder.bind(node.args["zone"]), binder.bind(node.this)], position_of(node))
 
 
 @rule(exp.CurrentTimestamp, exp.CurrentDate, exp.CurrentTime, exp.Localtime, exp.Localtimestamp)
-def _bind_clock(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_clock(node: exp.Expr, binder: Binder) -> Scalar:
     now = binder.statement_value("now")
     return now if isinstance(node, exp.CurrentTimestamp) else cast(now, _CLOCK_TYPES[type(node)], explicit=True)
 
@@ -226,7 +217,7 @@ _CLOCK_TYPES: dict[type[exp.Expr], SqlType] = {
 
 
 @rule(exp.CurrentUser, exp.SessionUser, exp.CurrentSchema, exp.CurrentCatalog)
-def _bind_session_name(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_session_name(node: exp.Expr, binder: Binder) -> Scalar:
     names: dict[type[exp.Expr], str] = {
         exp.CurrentUser: "current_user",
         exp.SessionUser: "session_user",
@@ -239,7 +230,7 @@ def _bind_session_name(node: exp.Expr, binder: Binder) -> exp.Expr:
 _NAMES = frozenset({"current_user", "session_user", "current_schema", "current_database"})
 
 
-def setting(name: str, binder: Binder) -> exp.Expr:
+def setting(name: str, binder: Binder) -> Scalar:
     """Return a setting of the session, such as current_user, as a constant."""
     values = {"current_schema": "public", **binder.context.settings()}
     if name not in values:
@@ -248,21 +239,20 @@ def setting(name: str, binder: Binder) -> exp.Expr:
 
 
 @rule(exp.Collate)
-def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_collate(node: exp.Expr, binder: Binder) -> Scalar:
     operand = binder.bind(node.this)
-    if not type_of(operand).is_collatable and not is_unknown(operand):
-        raise DatatypeMismatchError(f"collations are not supported by type {type_of(operand)}", position=position_of(node))
+    if not operand.type.is_collatable and not is_unknown(operand):
+        raise DatatypeMismatchError(f"collations are not supported by type {operand.type}", position=position_of(node))
     parts, names = collation_parts(node.expression), binder.context.names
     if names is not None:
         names.check_usage(parts, binder.context.access)
     collation = find_collation(parts, names)
     if is_unknown(operand) and _is_beside_other_type(node, binder):
         return operand
-    if collation is None and collation_of_type(type_of(operand).plain) is not None:
+    if collation is None and collation_of_type(operand.type.plain) is not None:
         collation = database_order()  # a NAME without one has "C"
     result = collated(coerce(operand, TEXT) if is_unknown(operand) else operand, collation)
-    IS_COLLATED.put(result)
-    return result
+    return msgspec.structs.replace(result, is_collated=True)
 
 
 def _is_beside_other_type(node: exp.Expr, binder: Binder) -> bool:
@@ -272,10 +262,10 @@ def _is_beside_other_type(node: exp.Expr, binder: Binder) -> bool:
     other = node.parent.expression or node.parent.args.get("low") if node.arg_key == "this" else node.parent.this
     if not isinstance(other, exp.Column | exp.Literal):
         return False
-    type_ = type_of(binder.bind(other))
+    type_ = binder.bind(other).type
     return not type_.is_unknown and not type_.is_collatable
 
 
 @rule(exp.HexString, exp.BitString)
-def _bind_bits(node: exp.Expr, _: Binder) -> exp.Expr:
+def _bind_bits(node: exp.Expr, _: Binder) -> Scalar:
     return constant(parse_text(f"{'x' if isinstance(node, exp.HexString) else ''}{node.this}", BIT), BIT, position=position_of(node))

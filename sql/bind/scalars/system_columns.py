@@ -10,23 +10,6 @@ Invariants:
 - No stored definition has a system column.
 """
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import (
-    arguments_of,
-    call_by_key,
-    call_of,
-    case_of,
-    column,
-    constant,
-    mark,
-    null_test,
-    nullable_of,
-    session_number,
-    type_of,
-)
-from dsdb.sql.bind.relational import Quantified, SubQuery, SubQueryKind
-from dsdb.sql.bind.rewriting import has_query, has_volatile
 from dsdb.sql.bind.scalars.binder import TableRow
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes
@@ -34,15 +17,33 @@ from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.row_ids import KEY_PART, KEY_PARTS, ROW_ID, WHOLE_INTEGER, is_integer_key
 from dsdb.sql.functions.sessions.catalog_functions import PARTITION_OID
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.properties import has_volatile
+from dsdb.sql.ir.relational import SubQuery, SubQueryKind, quantified, sub_query
+from dsdb.sql.ir.rewriting import has_query
+from dsdb.sql.ir.scalars import (
+    Comparator,
+    InList,
+    Scalar,
+    call_by_key,
+    call_of,
+    case_of,
+    column,
+    comparator_of,
+    comparison,
+    constant,
+    in_list,
+    null_test,
+    session_number,
+    type_of,
+)
 from dsdb.sql.types.builtin.tid import TID
-from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, array_of
+from dsdb.sql.types.sql_type import BIGINT, INT, OID, TEXT, array_of
 
 SYSTEM_COLUMNS = frozenset({"ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"})
 VERSION_HINT = "A row gets its xmin at the commit. Read it afterwards, or count versions in a column of your own."
 
 
-def bind_system_column(name: str, row: TableRow, position: int | None) -> exp.Expr:
+def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar:
     """Bind one of SYSTEM_COLUMNS.  Raises FeatureNotSupportedError."""
     if current_notes() is not None:
         raise FeatureNotSupportedError(f'system column "{name}" is not supported in a stored definition', position=position)
@@ -51,51 +52,51 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> exp.Ex
         hint = "Name the partition, or use the primary key."
         raise FeatureNotSupportedError(f'system column "{name}" is not supported for a partitioned table', hint=hint, position=position)
     if name == "ctid":
-        return call_by_key(ROW_ID, key, TID, nullable=nullable_of(key[0]))
+        return call_by_key(ROW_ID, key, TID, nullable=key[0].is_nullable)
     if name == "tableoid":
-        oid = constant(object_oid(row.table_id), OID)
+        oid: Scalar = constant(object_oid(row.table_id), OID)
         if row.operands is not None:
-            arguments = [constant(row.table_id, BIGINT), *map(copy_of, row.operands), session_number()]
+            arguments = [constant(row.table_id, BIGINT), *row.operands, session_number()]
             oid = call_by_key(PARTITION_OID, arguments, OID, nullable=False)
-        return case_of([(null_test(key[0]), constant(None, OID))], oid, OID) if nullable_of(key[0]) else oid
+        return case_of([(null_test(key[0]), constant(None, OID))], oid, OID) if key[0].is_nullable else oid
     if name == "xmin":
         if row.is_returned:
             raise FeatureNotSupportedError('system column "xmin" is not supported in RETURNING', hint=VERSION_HINT, position=position)
         return make_call("ROW_VERSION", [constant(row.table_id, BIGINT), *key], position)
     if name == "xmax" and row.action is not None:
-        is_new = mark(exp.EQ(this=column(row.action.engine_name, TEXT, nullable=False), expression=constant("INSERT", TEXT)), BOOL)
+        is_new = comparison(Comparator.EQ, column(row.action.engine_name, TEXT, nullable=False), constant("INSERT", TEXT))
         return case_of([(is_new, constant(0, BIGINT))], constant(1, BIGINT), BIGINT, nullable=False)
     where = " outside the RETURNING of an INSERT" if name == "xmax" else ""
     raise FeatureNotSupportedError(f'system column "{name}" is not supported{where}', position=position)
 
 
-def with_key_conditions(condition: exp.Expr) -> list[exp.Expr]:
+def with_key_conditions(condition: Scalar) -> list[Scalar]:
     """Return conjuncts that the same rows satisfy as a bound one, and that can find rows by their keys if it compares a ctid.
 
     ctid = $1                       ─▶   ctid = $1 AND a = KEY_PART($1, 0) AND b = KEY_PART($1, 1)
     ctid = ANY (ARRAY(SELECT …))    ─▶   ctid IN (SELECT …), of which the planner makes a join with an equality
     """
     is_any = call_of(condition) == "=ANY(any,anyarray)"
-    if not is_any and not isinstance(condition, exp.EQ | exp.In):
+    is_equality = comparator_of(condition) is Comparator.EQ
+    if not is_any and not is_equality and not isinstance(condition, InList):
         return [condition]
-    row_id, *others = arguments_of(condition)
-    if isinstance(condition, exp.EQ) and call_of(row_id) != ROW_ID:
+    row_id, *others = condition.operands
+    if is_equality and call_of(row_id) != ROW_ID:
         row_id, others = others[0], [row_id]
     if call_of(row_id) != ROW_ID:
         return [condition]
-    key, other = arguments_of(row_id), others[0]
+    key, other = row_id.operands, others[0]
     if is_any and isinstance(other, SubQuery) and other.kind is SubQueryKind.ARRAY:
-        return [Quantified.of(copy_of(row_id), exp.EQ, SubQuery.of(SubQueryKind.ANY, other.query, TID))]
+        return [quantified(row_id, Comparator.EQ, sub_query(SubQueryKind.ANY, other.query, TID))]
     if has_query(*others) or any(map(has_volatile, others)):
         return [condition]
     found = [condition]
     for place, part in enumerate(key):
-        at, type_ = constant(WHOLE_INTEGER if is_integer_key(list(map(type_of, key))) else place, INT), type_of(part)
+        at, type_ = constant(WHOLE_INTEGER if is_integer_key(list(map(type_of, key))) else place, INT), part.type
         if not is_any:
-            values = [call_by_key(KEY_PART, [copy_of(each), copy_of(at)], type_, nullable=True) for each in others]
-            test = exp.In(this=copy_of(part), expressions=values) if values[1:] else exp.EQ(this=copy_of(part), expression=values[0])
-            found.append(mark(test, BOOL))
+            values = [call_by_key(KEY_PART, [each, at], type_, nullable=True) for each in others]
+            found.append(in_list(part, values) if values[1:] else comparison(Comparator.EQ, part, values[0]))
         elif not type_.is_array:
-            items = call_by_key(KEY_PARTS, [copy_of(other), at], array_of(type_), nullable=True)
-            found.append(make_call("=ANY", [copy_of(part), items], None))
+            items = call_by_key(KEY_PARTS, [other, at], array_of(type_), nullable=True)
+            found.append(make_call("=ANY", [part, items], None))
     return found

@@ -10,16 +10,17 @@ from typing import ClassVar, TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.facts import KEEPS_OIDS, OF_ROUTINE, VARIABLE
+from dsdb.sql.bind.facts import KEEPS_OIDS, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.special_syntax import cast_to, with_clock
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.scalars import Parameter, Scalar
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, position_of
 from dsdb.sql.parse.session.calls import CallStatement
-from dsdb.sql.parse.trees import copy_of, find_all
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 _Name: TypeAlias = tuple[str, ...]
@@ -71,7 +72,7 @@ def keeping_oids(statement: ParsedStatement) -> ParsedStatement:
     return _replace(statement, key=(statement.key, KEEPS_OIDS))
 
 
-def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
+def bind_variable(node: exp.Column, binder: Binder) -> Scalar | None:
     """Bind a name that is marked as a variable; None if it means a column.  Raises AmbiguousColumnError."""
     number, conflict = VARIABLE.of(node)
     parts = tuple([part.name for part in node.parts])
@@ -85,13 +86,11 @@ def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
                 return None
             detail = "It could refer to either a PL/pgSQL variable or a table column."
             raise AmbiguousColumnError(f'column reference "{".".join(parts)}" is ambiguous', detail=detail, position=position_of(node))
-    if isinstance(number, exp.Expr):
+    if isinstance(number, Scalar):
         if (notes := current_notes()) is not None:
             notes.variables.add(position_of(node))
-        return copy_of(number)
-    bound = parameter_node(number, binder.context.parameters.get(number), binder.context.parameters)
-    OF_ROUTINE.put(bound)
-    return bound
+        return number
+    return parameter_node(number, binder.context.parameters.get(number), binder.context.parameters, is_variable=True)
 
 
 class Assigned(exp.Expression):
@@ -114,9 +113,10 @@ def assignment_query(target: SqlType) -> exp.Select:
 
 
 @rule(Assigned)
-def _bind_assigned(node: Assigned, binder: Binder) -> exp.Expr:
+def _bind_assigned(node: Assigned, binder: Binder) -> Scalar:
     value, target = binder.bind(node.this), node.target
-    OF_ROUTINE.put(value)
+    if isinstance(value, Parameter):
+        value = msgspec.structs.replace(value, is_variable=True)
     try:
         return coerce(value, target, CastContext.ASSIGNMENT)
     except DatatypeMismatchError:

@@ -11,8 +11,6 @@ import math
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, is_constant, type_of
-from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -20,6 +18,8 @@ from dsdb.sql.bind.scalars.ranges import multirange_of
 from dsdb.sql.bind.type_names import type_of_function
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.properties import is_flat
+from dsdb.sql.ir.scalars import Scalar, constant, constant_of, is_constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.sql_type import JSON, JSONB, TEXT, array_of
@@ -37,7 +37,7 @@ _ARGUMENTS_BEFORE = {
 """For each function that takes VARIADIC, the number of its other arguments."""
 
 
-def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> list[exp.Expr] | exp.Expr:
+def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> list[exp.Expr] | Scalar:
     """Return the parsed arguments of a call, with one for each item of an array after VARIADIC; or the bound call.  Raises SqlErrors."""
     position = position_of(call)
     if not arguments or not isinstance(arguments[-1], exp.Variadic):
@@ -48,7 +48,7 @@ def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     if _ARGUMENTS_BEFORE.get(call.name) != len(arguments):
         raise UndefinedFunctionError(f"function {call.name} does not exist with VARIADIC in this place", position=position)
     bound = binder.bind(array)
-    if not type_of(bound).is_array and not is_unknown(bound):
+    if not bound.type.is_array and not is_unknown(bound):
         raise DatatypeMismatchError("VARIADIC argument must be an array", position=position)
     lengths, firsts = _shape(array, bound)
     if not lengths or math.prod(lengths) > ITEMS_MAX:
@@ -65,7 +65,7 @@ def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     return arguments
 
 
-def _of_whole_array(name: str, before: list[exp.Expr], array: exp.Expr, position: int | None) -> exp.Expr | None:
+def _of_whole_array(name: str, before: list[Scalar], array: Scalar, position: int | None) -> Scalar | None:
     """Bind a call as one of a function that takes the array; None if there is none."""
     if name in ("concat", "concat_ws"):
         return make_call("array_to_string", [array, *(before or [constant("", TEXT)])], position)
@@ -77,7 +77,7 @@ def _of_whole_array(name: str, before: list[exp.Expr], array: exp.Expr, position
     return None
 
 
-def _shape(array: exp.Expr, bound: exp.Expr) -> tuple[Numbers, Numbers]:
+def _shape(array: exp.Expr, bound: Scalar) -> tuple[Numbers, Numbers]:
     """Return the length and the first subscript of each dimension; none if they are not known yet."""
     if is_constant(bound):
         items = constant_of(bound)

@@ -3,21 +3,22 @@
 Invariants:
 - An offset of ROWS and GROUPS is a BIGINT.  An offset of RANGE has the widest type of its key's family, and is never rounded to the key.
 
-Not here: widening the key for the engine (`dsdb.sql.bind.render`).
+Not here: widening the key for the engine (`dsdb.sql.duckdb.printer`).
 """
 
 import math
+from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant_of, is_constant, type_of
 from dsdb.sql.bind.facts import VARIABLE
-from dsdb.sql.bind.relational import own_nodes
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.errors import FeatureNotSupportedError, FrameOffsetError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.ir.scalars import FrameEnd, Scalar, SortKey, WindowFrame, constant_of, is_constant
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.builtin.times import interval_span
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 
@@ -32,24 +33,23 @@ _OFFSET_TYPES = {
 """The type of an offset of RANGE, by the type of the key."""
 
 
-def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Expr:
+def bind_frame(spec: exp.Expr, order: Sequence[SortKey], binder: Binder) -> WindowFrame:
     """Bind a frame.  order: the window's bound ORDER BY.  Raises SqlError."""
     kind = spec.text("kind")
-    if kind == "GROUPS" and order is None:
+    if kind == "GROUPS" and not order:
         raise WindowingError("GROUPS mode requires an ORDER BY clause")
     _check_sides(spec)
-    bound = exp.WindowSpec(kind=kind, exclude=spec.args.get("exclude"))
+    ends = []
     for side in ("start", "end"):
-        value = spec.args.get(side)
+        value, offset = spec.args.get(side), None
         if isinstance(value, exp.Expr):
-            nodes = own_nodes(value)
+            nodes = walk(value, prune=lambda node: isinstance(node, exp.Query))
             if any(isinstance(node, exp.Column) and not VARIABLE.is_on(node) for node in nodes):
                 raise InvalidColumnReferenceError(f"argument of {kind} must not contain variables", position=position_of(value))
             offset = binder.bind(value)
-            value = _checked(_range_offset(offset, order) if kind == "RANGE" else coerce(offset, BIGINT, CastContext.ASSIGNMENT), side)
-        bound.set(side, value)
-        bound.set(f"{side}_side", spec.args.get(f"{side}_side"))
-    return bound
+            offset = _checked(_range_offset(offset, order) if kind == "RANGE" else coerce(offset, BIGINT, CastContext.ASSIGNMENT), side)
+        ends.append(FrameEnd(spec.text(f"{side}_side").upper() or "CURRENT ROW", offset))
+    return WindowFrame(kind, ends[0], ends[1], spec.text("exclude").upper())
 
 
 def _check_sides(spec: exp.Expr) -> None:
@@ -66,18 +66,18 @@ def _check_sides(spec: exp.Expr) -> None:
         raise WindowingError(f"frame starting from {_SIDES[start].lower()} cannot end with {_SIDES[end].lower()}")
 
 
-def _range_offset(offset: exp.Expr, order: exp.Expr | None) -> exp.Expr:
-    if order is None or len(order.expressions) != 1:
+def _range_offset(offset: Scalar, order: Sequence[SortKey]) -> Scalar:
+    if len(order) != 1:
         raise WindowingError("RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column")
-    key = SqlType(type_of(order.expressions[0].this).name)
+    key = SqlType(order[0].value.type.name)
     wanted = _OFFSET_TYPES.get(key.name)
-    if wanted is None or not (is_unknown(offset) or cast_context(type_of(offset), wanted) is CastContext.IMPLICIT):
-        types = f"column type {key} and offset type {type_of(offset).general_name}"
+    if wanted is None or not (is_unknown(offset) or cast_context(offset.type, wanted) is CastContext.IMPLICIT):
+        types = f"column type {key} and offset type {offset.type.general_name}"
         raise FeatureNotSupportedError(f"RANGE with offset PRECEDING/FOLLOWING is not supported for {types}")
     return coerce(offset, wanted)
 
 
-def _checked(offset: exp.Expr, side: str) -> exp.Expr:
+def _checked(offset: Scalar, side: str) -> Scalar:
     """Return an offset, unless it is an invalid constant.  The engine checks the others."""
     if not is_constant(offset):
         return offset

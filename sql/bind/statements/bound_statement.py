@@ -16,7 +16,6 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable, bind_create_table
 from dsdb.sql.bind.definitions.indexes import CreateIndex, bind_create_index
@@ -30,6 +29,7 @@ from dsdb.sql.bind.stored.reading import with_present_types
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, IndeterminateTypeError, UndefinedPreparedStatementError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.commands import Command
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, PrepareStatement, position_of
 from dsdb.sql.parse.schema.indexes import CreateIndexStatement
@@ -158,7 +158,7 @@ def result_columns(statement: ParsedStatement, binder: StatementBinder) -> tuple
     return bound.columns if not isinstance(tree, WRITES) or tree.args.get("returning") else None
 
 
-def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: StatementBinder) -> exp.Expr:
+def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: StatementBinder) -> Scalar:
     """Bind an argument of EXECUTE to the type of its parameter.  Raises SqlErrors."""
     with binder.formats():
         bound = bind_scalar(node, QueryScope((), ()), binder.context.within("an EXECUTE parameter"))
@@ -166,7 +166,7 @@ def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: Statement
             return coerce(bound, type_, CastContext.ASSIGNMENT)
         except DatatypeMismatchError:
             raise DatatypeMismatchError(
-                f"parameter ${number} of type {type_of(bound)} cannot be coerced to the expected type {type_}",
+                f"parameter ${number} of type {bound.type} cannot be coerced to the expected type {type_}",
                 hint="You will need to rewrite or cast the expression.",
                 position=position_of(node),
             ) from None

@@ -1,6 +1,6 @@
 """Checks the user's rights on the objects that a schema change names, before it is planned.
 
-`roles.ownership` of execution checks what a statement has changed.  That alone would let others run statements that happen to change
+`dsdb.sql.ddl.core.checks` checks what a statement has changed.  That alone would let others run statements that happen to change
 nothing, and learn about a table from their errors.
 
 Not here: the statements that all kinds of objects have (`dsdb.sql.ddl.graph`).

@@ -2,12 +2,12 @@
 
 import msgspec
 
-from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.routines.calls import resolve_call
 from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.session.calls import CallStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 

@@ -6,8 +6,6 @@ from typing import TypeAlias
 from dsdb.sql.bind.definitions.create_table import CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import Modify, Select
-from dsdb.sql.bind.rewriting import relations_in
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -15,6 +13,8 @@ from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.ir.relational import Modify, Select
+from dsdb.sql.ir.rewriting import relations_in
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.rights.policies import PolicyStatement

@@ -11,12 +11,9 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, QueryState, refuse_clauses
-from dsdb.sql.bind.relational import Modify, Output, Query, Select, ValuesList
-from dsdb.sql.bind.rewriting import column_names, with_scalars_rewritten
 from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
@@ -32,6 +29,9 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
+from dsdb.sql.ir.relational import Modify, Output, Query, Select, ValuesList
+from dsdb.sql.ir.rewriting import column_names, with_scalars_rewritten
+from dsdb.sql.ir.scalars import Scalar, constant
 from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 
 _NO_COLUMNS = QueryScope((), ())
@@ -58,15 +58,15 @@ class WriteBinder:
         self.table = with_domain_defaults(self.relation.table, binder.catalog)
         self.target = Target(self.relation.table, state.database, schema=schema_name(state.catalog, self.table))
         self.writer = bind_writer(self.target, binder)
-        self.scalars: list[exp.Expr] = []
-        self.outputs: list[tuple[RelationColumn, exp.Expr]] = []
+        self.scalars: list[Scalar] = []
+        self.outputs: list[tuple[RelationColumn, Scalar]] = []
         """Those of RETURNING."""
         self._versions: tuple[str, ...] = ()
         """The columns of `RowVersions`, if RETURNING uses any."""
         self._read_versions: set[str] = set()
         self._node = node
 
-    def add(self, scalar: exp.Expr) -> int:
+    def add(self, scalar: Scalar) -> int:
         """Add a bound scalar to the write, and return its number."""
         self.scalars.append(scalar)
         return len(self.scalars) - 1
@@ -90,7 +90,7 @@ class WriteBinder:
 
     # ---- Values ----
 
-    def default(self, column: ColumnDescriptor) -> exp.Expr:
+    def default(self, column: ColumnDescriptor) -> Scalar:
         """Bind the DEFAULT of a column that has no sequence."""
         if column.default is None:
             return constant(None, column.type)
@@ -105,7 +105,7 @@ class WriteBinder:
         # Nobody sees the order of row ids, so each node takes many at once.
         return Numbered(position, msgspec.structs.replace(sequence, is_cache_asked=True) if column.hidden else sequence, rows)
 
-    def insertion(self, given: dict[int, exp.Expr], numbered: Sequence[Numbered] = ()) -> Action:
+    def insertion(self, given: dict[int, Scalar], numbered: Sequence[Numbered] = ()) -> Action:
         """Return the action that inserts rows with bound values at some positions, and defaults at the others."""
         columns = self.table.columns
         absent = [self.numbered(at) for at, column in enumerate(columns) if column.identity is not None and at not in given]

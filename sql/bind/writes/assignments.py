@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import is_literal, type_of
 from dsdb.sql.bind.literal_parameters import slot_of
 from dsdb.sql.bind.queries.scope import RelationColumn
 from dsdb.sql.bind.scalars.coerce import coerce_unchecked
@@ -17,22 +16,23 @@ from dsdb.sql.bind.writes.parts import Step, split_target, with_part
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError
+from dsdb.sql.ir.scalars import Scalar, is_literal
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.sql_type import NUMERIC
 
 
-def assigned(bound: exp.Expr, node: exp.Expr | None, column: ColumnDescriptor) -> exp.Expr:
+def assigned(bound: Scalar, node: exp.Expr | None, column: ColumnDescriptor) -> Scalar:
     """Cast a bound value to the type of the column that gets it.  `RowRules` checks its domains.
 
     node: the value as parsed.  Raises DatatypeMismatchError.
     """
-    if is_literal(bound) and node is not None and node.is_number and type_of(bound).name is NUMERIC.name and column.type.is_numeric:
+    if is_literal(bound) and node is not None and node.is_number and bound.type.name is NUMERIC.name and column.type.is_numeric:
         bound = slot_of(bound).without_digits(bound)
     try:
         return coerce_unchecked(bound, column.type)
     except DatatypeMismatchError:
-        raise _mismatch(column, type_of(bound).plain, node) from None
+        raise _mismatch(column, bound.type.plain, node) from None
 
 
 def _mismatch(column: ColumnDescriptor | RelationColumn, given: object, node: exp.Expr | None) -> DatatypeMismatchError:
@@ -63,7 +63,7 @@ def generated_always(column: ColumnDescriptor, what: str) -> GeneratedAlwaysErro
     return GeneratedAlwaysError(f'cannot {what} column "{column.name}"', detail=detail)
 
 
-def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation, bind: Callable[[exp.Expr], exp.Expr]) -> list[tuple[int, exp.Expr]]:
+def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation, bind: Callable[[exp.Expr], Scalar]) -> list[tuple[int, exp.Expr]]:
     """Return (position, expression) for each column in SET.  Raises UndefinedColumnError; SqlSyntaxError for a column that is set twice."""
     pairs: list[tuple[RelationColumn, exp.Expr]] = []
     changed: dict[RelationColumn, exp.Expr] = {}
@@ -101,7 +101,7 @@ def assign_part(old: exp.Expr, column: RelationColumn, steps: Sequence[Step], va
     return with_part(old, column.name, column.type, steps, value)
 
 
-def _values_of(row: exp.Expr, count: int, bind: Callable[[exp.Expr], exp.Expr]) -> list[exp.Expr]:
+def _values_of(row: exp.Expr, count: int, bind: Callable[[exp.Expr], Scalar]) -> list[exp.Expr]:
     if isinstance(row, exp.Tuple) or (isinstance(row, exp.Anonymous) and row.name == "row"):
         return without_stars(row.expressions, bind)
     return [row.this] if isinstance(row, exp.Paren) else _columns_of(row, count)

@@ -22,13 +22,13 @@ from typing import NamedTuple
 
 import msgspec
 
-from dsdb.sql.bind.relational import Modify
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.bind.writes.target_table import RowRules, Target
 from dsdb.sql.bind.writes.triggers import BoundTriggers
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT
 from dsdb.sql.errors import SqlError
+from dsdb.sql.ir.relational import Modify
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 

@@ -12,12 +12,9 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, column_for, conjunction, conjuncts_of, mark, null_test
 from dsdb.sql.bind.queries.from_clause import bind_joins, push_down, scope_of
 from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.relational import Output, Quantified, Select, SubQuery, filler
-from dsdb.sql.bind.rewriting import Tree, column_names, has_effects, has_query, rewritten
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
 from dsdb.sql.bind.writes.current_row import current_row_conditions, named_cursor
@@ -27,6 +24,24 @@ from dsdb.sql.bind.writes.written_relation import merge_into_view
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.ir.properties import has_effects
+from dsdb.sql.ir.relational import Output, Quantified, Select, SubQuery, filler
+from dsdb.sql.ir.rewriting import Tree, column_names, has_query, rewritten
+from dsdb.sql.ir.scalars import (
+    And,
+    Case,
+    Coalesce,
+    ColumnRef,
+    InList,
+    Or,
+    Scalar,
+    column,
+    column_for,
+    conjunction,
+    conjuncts_of,
+    negated,
+    null_test,
+)
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BOOL
@@ -71,11 +86,11 @@ def _lift_queries(write: WriteBinder) -> list[Output]:
     """Turn the sub-queries in SET into outputs of the source, where the engine can compute them for many rows at once."""
     outputs: list[Output] = []
 
-    def lifted(node: exp.Expr) -> exp.Expr | None:
+    def lifted(node: Scalar) -> Scalar | None:
         if not has_query(node):
             return node
         # CASE and the like decide whether their sub-queries run.
-        if not isinstance(node, exp.Case | exp.Coalesce | exp.Connector | exp.In | Quantified | SubQuery):
+        if not isinstance(node, Case | Coalesce | And | Or | InList | Quantified | SubQuery):
             return None
         if has_effects(node):
             return node
@@ -86,7 +101,7 @@ def _lift_queries(write: WriteBinder) -> list[Output]:
     return outputs
 
 
-def _source(write: WriteBinder, item: FromItem, conditions: Sequence[exp.Expr], more: Sequence[Output]) -> tuple[Select, Sequence[str]]:
+def _source(write: WriteBinder, item: FromItem, conditions: Sequence[Scalar], more: Sequence[Output]) -> tuple[Select, Sequence[str]]:
     """Return the query of the old rows with the other columns that the write uses and some more outputs, and the names after the row."""
     own, used = write.relation.source, write.used_names() - write.relation.computed.keys()
     known = {each.engine_name: each for each in (*item.visible, *(each for relation in item.relations for each in relation.columns))}
@@ -184,7 +199,7 @@ def _merge_action(write: WriteBinder, then: exp.Expr, scope: QueryScope) -> Acti
     return Action(command=command)
 
 
-def _mark_source(state: QueryState, item: FromItem) -> exp.Expr:
+def _mark_source(state: QueryState, item: FromItem) -> ColumnRef:
     """Give the rows of MERGE's source a column that only the outer join makes NULL, and return it."""
     if not item.joins:
         raise FeatureNotSupportedError("WHEN NOT MATCHED BY SOURCE is not supported with a source that refers to the target")
@@ -193,12 +208,12 @@ def _mark_source(state: QueryState, item: FromItem) -> exp.Expr:
     return column(name, BOOL, nullable=True)
 
 
-def _match_tests(write: WriteBinder, when: exp.Expr, marker: exp.Expr | None) -> list[exp.Expr]:
+def _match_tests(write: WriteBinder, when: exp.Expr, marker: Scalar | None) -> list[Scalar]:
     """Return the conditions for the rows of the join that a WHEN is about."""
 
-    def test(value: exp.Expr, *, is_present: bool) -> exp.Expr:
-        is_null = null_test(copy_of(value))
-        return mark(exp.Not(this=is_null), BOOL, nullable=False) if is_present else is_null
+    def test(value: Scalar, *, is_present: bool) -> Scalar:
+        is_null = null_test(value)
+        return negated(is_null) if is_present else is_null
 
     key = write.relation.source.columns[write.target.rows.key_positions[0]]
     has_source, has_target = not when.args.get("source"), bool(when.args.get("matched") or when.args.get("source"))

@@ -5,12 +5,9 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjuncts_of
-from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY, IS_COLLATED
-from dsdb.sql.bind.implication import follows
+from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.queries.state import Clause, Environment, refuse_clauses
-from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import Conflict
@@ -18,6 +15,9 @@ from dsdb.sql.catalog.policies import SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlSyntaxError, UndefinedObjectError, WrongObjectTypeError
+from dsdb.sql.ir.implication import follows
+from dsdb.sql.ir.rewriting import column_names, with_columns
+from dsdb.sql.ir.scalars import Cast, ColumnRef, Scalar, column, conjuncts_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
@@ -84,7 +84,7 @@ def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
     return tuple(found)
 
 
-def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | exp.Expr], list[exp.Expr]]:
+def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | Scalar], list[Scalar]]:
     """Bind the keys of a clause, as ids of columns or as expressions, and the conjuncts of their WHERE."""
     state, relation, where = write.state, write.relation, node.args.get("index_predicate")
     scope = QueryScope((relation.relation,), relation.relation.columns)
@@ -97,12 +97,12 @@ def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | exp.Expr], 
         given = conjuncts_of(None if where is None else state.condition(where.this, scope, Clause.WHERE))
     relation.check_reads(column_names([*keys, *given]))
     ids = {name: write.table.columns[at].column_id for name, at in relation.source.positions.items()}
-    return {ids[key.name] if isinstance(key, exp.Column) else key for key in map(relation.expanded, keys)}, list(
+    return {ids[key.name] if isinstance(key, ColumnRef) else key for key in map(relation.expanded, keys)}, list(
         map(relation.expanded, given)
     )
 
 
-def _matches(write: WriteBinder, entries: IndexEntries, wanted: set[int | exp.Expr], given: list[exp.Expr]) -> bool:
+def _matches(write: WriteBinder, entries: IndexEntries, wanted: set[int | Scalar], given: list[Scalar]) -> bool:
     """Tell whether an index has the wanted keys, and has all rows that satisfy some conditions."""
     index, table, columns = entries.index, write.table, write.relation.source.columns
     scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
@@ -111,10 +111,11 @@ def _matches(write: WriteBinder, entries: IndexEntries, wanted: set[int | exp.Ex
     keys = [computed.get(part.column_id, part.column_id) for part in index.columns]
     ids = {name: table.columns[at].column_id for name, at in write.relation.source.positions.items()}
 
-    def uncollated(key: int | exp.Expr) -> int | exp.Expr:
+    def uncollated(key: int | Scalar) -> int | Scalar:
         """Return a key without its clause COLLATE, which ON CONFLICT need not repeat."""
-        if isinstance(key, int) or not isinstance(key, exp.Cast) or not IS_COLLATED.is_on(key) or key in wanted:
+        if not isinstance(key, Cast) or not key.is_collated or key in wanted:
             return key
-        return ids[key.this.name] if isinstance(key.this, exp.Column) else key.this
+        [operand] = key.operands
+        return ids[operand.name] if isinstance(operand, ColumnRef) else operand
 
     return set(map(uncollated, keys)) == wanted and all(follows(part, given) for part in conjuncts_of(needed))

@@ -5,10 +5,10 @@
 Not here: the keys of a cursor's rows (`dsdb.sql.cursors.lazy_rows`).
 """
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, column, constant, mark
-from dsdb.sql.bind.facts import ORIGIN, VARIABLE
+from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.computed_values import computed_parameter
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause
@@ -17,10 +17,11 @@ from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.effects import CURSOR_KEY
+from dsdb.sql.ir.scalars import Comparator, Scalar, call_by_key, column, comparison, constant
 from dsdb.sql.parse.dialect.nodes import CurrentOf
-from dsdb.sql.parse.trees import copy_of, find
+from dsdb.sql.parse.trees import find
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
+from dsdb.sql.types.sql_type import BIGINT, TEXT
 
 
 def named_cursor(where: exp.Expr | None) -> exp.Column | None:
@@ -28,7 +29,7 @@ def named_cursor(where: exp.Expr | None) -> exp.Column | None:
     return find(where.this, exp.Column) if where is not None and isinstance(where.this, CurrentOf) else None
 
 
-def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[exp.Expr]:
+def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[Scalar]:
     """Return a condition for each column of the key.  cursor: its name, or a variable that has it.  Raises FeatureNotSupportedError."""
     state, table, source = write.state, write.table, write.relation.source
     if table.is_view or state.is_definition or state.computed is None:
@@ -37,10 +38,10 @@ def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[exp.E
         raise FeatureNotSupportedError("WHERE CURRENT OF is not supported on a partitioned table", hint="Use the primary key.")
     name = state.scalar(cursor, QueryScope((), ()), Clause.WHERE) if VARIABLE.is_on(cursor) else constant(cursor.name, TEXT)
     arguments = [coerce(name, TEXT, CastContext.ASSIGNMENT), constant(table.table_id, BIGINT), constant(table.name, TEXT)]
-    conditions: list[exp.Expr] = []
+    conditions: list[Scalar] = []
     for place, part in enumerate([source.columns[position] for position in rows_of(table).key_positions]):
-        node = exp.Anonymous(this="CURSOR_KEY", expressions=[*(copy_of(each) for each in arguments), constant(place, BIGINT)])
-        value = computed_parameter(ORIGIN.set(call(node, CURSOR_KEY, part.type.base, nullable=False), object()), state.computed)
+        key = call_by_key(CURSOR_KEY, [*arguments, constant(place, BIGINT)], part.type.base, nullable=False)
+        value = computed_parameter(msgspec.structs.replace(key, origin=object()), state.computed)
         own = column(part.engine_name, part.type, nullable=False)
-        conditions.append(mark(exp.EQ(this=own, expression=value), BOOL))
+        conditions.append(comparison(Comparator.EQ, own, value))
     return conditions

@@ -3,7 +3,6 @@
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from dsdb.sql.bind.bound import Scalar, column, constant
 from dsdb.sql.bind.writes.actions import policy_violation
 from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
@@ -13,6 +12,7 @@ from dsdb.sql.bind.writes.triggers import BoundTriggers, as_owner, bind_triggers
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
+from dsdb.sql.ir.scalars import Scalar, column, constant
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.references import Reference
 

@@ -12,12 +12,10 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column
 from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.queries.cell_shapes import CellColumn, parameter_table, parsed_rows
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.relational import Query, ValuesList, own_nodes
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
@@ -32,9 +30,11 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.ir.relational import Query, ValuesList
+from dsdb.sql.ir.scalars import Scalar, column
 from dsdb.sql.parse.dialect.nodes import OverridingInsert
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of, find
+from dsdb.sql.parse.trees import copy_of, find, outside_queries
 from dsdb.sql.parse.values_cells import CELLS, ValuesCells
 from dsdb.sql.types.sql_type import TEXT
 
@@ -133,7 +133,7 @@ class ColumnList:
             raise generated_always(found, "insert a non-DEFAULT value into")
         return found
 
-    def value(self, node: exp.Expr, position: int, scope: QueryScope) -> exp.Expr:
+    def value(self, node: exp.Expr, position: int, scope: QueryScope) -> Scalar:
         """Bind a value other than DEFAULT."""
         return assigned(self.write.state.scalar(node, scope, Clause.VALUES), node, self.given(position))
 
@@ -146,16 +146,16 @@ class ColumnList:
         )
 
 
-def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Sequence[int]) -> tuple[ValuesList, dict[int, exp.Expr]]:
+def _rows(write: WriteBinder, rows: Sequence[Sequence[Scalar]], positions: Sequence[int]) -> tuple[ValuesList, dict[int, Scalar]]:
     """Return bound VALUES for the columns at some positions, and its column for each of these."""
-    columns = {at: column(write.state.engine_name(), write.table.columns[at].type, nullable=True) for at in positions}
-    names, types = tuple([each.name for each in columns.values()]), tuple([write.table.columns[at].type for at in positions])
+    names, types = tuple([write.state.engine_name() for _ in positions]), tuple([write.table.columns[at].type for at in positions])
+    columns: dict[int, Scalar] = {at: column(name, type_, nullable=True) for at, name, type_ in zip(positions, names, types)}
     return ValuesList(tuple(map(tuple, rows)), "inserted", names, types), columns
 
 
 def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _Source:
     write, scope = listed.write, QueryScope((), (), None, outer.ctes)
-    calls = [node for value in rows[0] for node in own_nodes(value) if isinstance(node, exp.Func)] if len(rows) == 1 else []
+    calls = [node for value in rows[0] for node in outside_queries(value) if isinstance(node, exp.Func)] if len(rows) == 1 else []
     if any(is_set_returning(node) or may_return_set(node, write.state.context) for node in calls):
         return _of_query(listed, exp.Select(expressions=[copy_of(value) for value in listed.merged(rows[0], scope)]), outer)
     if len(rows) == 1:
@@ -183,7 +183,7 @@ def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _So
     write, scope = listed.write, QueryScope((), (), None, outer.ctes)
     positions, columns = listed.positions(cells.width), write.table.columns
 
-    def bind(at: int, node: exp.Expr) -> exp.Expr:
+    def bind(at: int, node: exp.Expr) -> Scalar:
         return write.default(columns[at]) if is_default(node) else listed.value(node, at, scope)
 
     bound = {at: CellColumn(write.state, cells, index, partial(bind, at)) for index, at in enumerate(positions)}

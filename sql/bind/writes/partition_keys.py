@@ -1,11 +1,11 @@
 """The partition keys that concern a write, compiled over the rows of its table: those below it, and those above it."""
 
-from dsdb.sql.bind.rewriting import column_names
-from dsdb.sql.bind.scalars.inlining import row_maker
 from dsdb.sql.bind.writes.target_table import SHOWN_CHARS_MAX, Rule, TableBinder, Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import CheckViolationError, concerning
+from dsdb.sql.ir.evaluators import row_maker
+from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.table.partitions.tree import PartitionTree, partition_tree, path_to
 from dsdb.sql.table.references import references_of
 from dsdb.sql.table.table_rows import Row

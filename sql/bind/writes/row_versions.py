@@ -12,15 +12,15 @@ from collections.abc import Iterator, Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, column, constant, type_of
 from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn, check_aliases
 from dsdb.sql.bind.queries.state import QueryState
-from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.derived_calls import MERGE_ACTION
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
+from dsdb.sql.ir.rewriting import column_names, with_columns
+from dsdb.sql.ir.scalars import Comparator, Scalar, case_of, column, constant
 from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import TEXT
@@ -63,12 +63,12 @@ class RowVersions:
                     written, alias=given.get(word, word), qualifier=(), columns=columns, is_extended=True, is_version=True
                 )
 
-    def columns(self, outputs: Sequence[exp.Expr]) -> tuple[str, ...]:
+    def columns(self, outputs: Sequence[Scalar]) -> tuple[str, ...]:
         """Return the further columns of `Modify`; none if some outputs use none."""
         names = (*[own[name] for own in self._names.values() for name in self._relation.source.positions], self._action.engine_name)
         return () if column_names(outputs).isdisjoint(names) else names
 
-    def read(self, outputs: Sequence[exp.Expr]) -> set[str]:
+    def read(self, outputs: Sequence[Scalar]) -> set[str]:
         """Return the engine names of the written row whose old or new values some outputs use."""
         used = column_names(outputs)
         found = {name for own in self._names.values() for name, other in own.items() if other in used}
@@ -76,14 +76,14 @@ class RowVersions:
             notes.used |= found
         return found
 
-    def expanded(self, output: exp.Expr) -> exp.Expr:
+    def expanded(self, output: Scalar) -> Scalar:
         """Return an output with expressions in place of the computed columns of views."""
-        values, action = dict[str, exp.Expr](), column(self._action.engine_name, TEXT, nullable=False)
+        values, action = dict[str, Scalar](), column(self._action.engine_name, TEXT, nullable=False)
         for word, names in self._names.items() if self._relation.computed else ():
             row = {each.engine_name: column(names[each.engine_name], each.type, nullable=True) for each in self._relation.source.columns}
             for name, value in self._relation.computed.items():
-                exists = compare(exp.NEQ, action.copy(), constant(_WITHOUT[word], TEXT))
-                values[names[name]] = case_of([(exists, with_columns(value, row))], constant(None, type_of(value)), type_of(value))
+                exists = compare(Comparator.NE, action, constant(_WITHOUT[word], TEXT))
+                values[names[name]] = case_of([(exists, with_columns(value, row))], constant(None, value.type), value.type)
         return with_columns(output, values) if values else output
 
 

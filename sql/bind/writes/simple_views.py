@@ -2,7 +2,6 @@
 
 from sqlglot import exp
 
-from dsdb.sql.bind.relational import own_nodes
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.reading import marked_tree
@@ -15,6 +14,7 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS
+from dsdb.sql.parse.trees import outside_queries
 
 _CLAUSES = {
     "distinct": "DISTINCT",
@@ -66,7 +66,7 @@ def _reason(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
         if query.args.get(name):
             return f"containing {words}"
     computed = [*query.expressions, *([query.args["order"]] if query.args.get("order") else [])]
-    nodes = [node for part in computed for node in own_nodes(part)]
+    nodes = [node for part in computed for node in outside_queries(part)]
     if any(isinstance(node, exp.Window) for node in nodes):
         return "that return window functions"
     called = {node.name.lower() for node in nodes if isinstance(node, exp.Anonymous) and routine_id_of(node) is None}

@@ -6,13 +6,14 @@ from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.queries.whole_query import WholeQuery, check_reads, whole_query
-from dsdb.sql.bind.relational import Select, TableInput, ValuesList
 from dsdb.sql.bind.writes.bound_write import Write, write_of
 from dsdb.sql.bind.writes.changes import bind_change, bind_merge
 from dsdb.sql.bind.writes.insert import bind_insert
 from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.ir.relational import Select, TableInput, ValuesList
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.writes import writes_in
 
@@ -36,7 +37,7 @@ def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBin
     return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
 
 
-def plain_write(query: WholeQuery) -> tuple[Write, list[exp.Expr], list[exp.Expr]] | None:
+def plain_write(query: WholeQuery) -> tuple[Write, list[Scalar], list[Scalar]] | None:
     """Return a write with its scalars and those of RETURNING, if its source is one row of VALUES or a scan of its table; else None."""
     tree, node = query.tree, query.modify
     if node is None or not isinstance(tree, Select) or tree.ctes or query.computed or node.write.table.is_view:

@@ -13,10 +13,7 @@ from typing import NamedTuple, Protocol
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import TESTED
-from dsdb.sql.bind.bound import column as column_node
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
 from dsdb.sql.catalog.code.triggers import replaces_writes
@@ -39,6 +36,9 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
     concerning,
 )
+from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.ir.scalars import TESTED, Scalar
+from dsdb.sql.ir.scalars import column as column_node
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.index_table import is_inverted
@@ -65,13 +65,13 @@ class TableBinder(DomainBinder, Protocol):
     def sequence(self, sequence_id: int) -> SequenceDescriptor:
         """Return a sequence by its id."""
 
-    def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
+    def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> Scalar:
         """Bind an expression of type boolean."""
 
-    def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
+    def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> Scalar:
         """Bind a stored expression of a table.  column: the one that gets its value."""
 
-    def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> RowFunction:
+    def compile(self, bound: Scalar, columns: Mapping[str, int]) -> RowFunction:
         """Compile a bound expression.  columns: position in the row by engine name."""
 
 
@@ -200,7 +200,7 @@ def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: boo
 class Rule(NamedTuple):
     """A stored expression over the columns of a table, bound and compiled."""
 
-    bound: exp.Expr
+    bound: Scalar
     compiled: RowFunction
 
 
@@ -289,7 +289,7 @@ def bind_generated(column: ColumnDescriptor, target: Target, binder: TableBinder
     return binder.compile(binder.bind_stored(column.generated, Use.GENERATED, target.table, target.stored_scope, column), target.columns)
 
 
-def bind_default(target: Target, column: ColumnDescriptor, binder: TableBinder) -> exp.Expr | None:
+def bind_default(target: Target, column: ColumnDescriptor, binder: TableBinder) -> Scalar | None:
     """Bind a column's DEFAULT, or that of its domain; None if it has none."""
     column = with_domain_default(column, binder.catalog)
     return None if column.default is None else binder.bind_stored(column.default, Use.DEFAULT, target.table, QueryScope((), ()), column)

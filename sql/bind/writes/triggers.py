@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 import msgspec
 
-from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import TableBinder, Target
@@ -21,6 +20,7 @@ from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedFunctionError
+from dsdb.sql.ir.scalars import Scalar
 
 
 class BoundTrigger(NamedTuple):

@@ -16,7 +16,6 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, type_of
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import base_source, rename_columns, with_hidden
 from dsdb.sql.bind.queries.row_security import guarded
@@ -24,8 +23,6 @@ from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, Quer
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
-from dsdb.sql.bind.relational import Output, Select
-from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import view_query
 from dsdb.sql.bind.stored.references import reference_of
@@ -39,15 +36,11 @@ from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.errors import (
-    DuplicateColumnError,
-    FeatureNotSupportedError,
-    ObjectNotInStateError,
-    SqlSyntaxError,
-    UndefinedColumnError,
-)
+from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, ObjectNotInStateError, SqlSyntaxError, UndefinedColumnError
+from dsdb.sql.ir.relational import Output, Select
+from dsdb.sql.ir.rewriting import column_names, with_columns
+from dsdb.sql.ir.scalars import ColumnRef, Scalar, conjunction, conjuncts_of
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import transition_key
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN
 
@@ -58,7 +51,7 @@ class _Layer(NamedTuple):
     table: TableDescriptor
     access: Access | None
     columns: tuple[RelationColumn, ...]
-    condition: exp.Expr | None = None
+    condition: Scalar | None = None
 
 
 class WrittenRelation:
@@ -77,7 +70,7 @@ class WrittenRelation:
         self._state, self._verb, self._command, self._position = state, verb, command, position_of(node)
         self._layers: list[_Layer] = []
         """From the table upwards."""
-        self.computed: dict[str, exp.Expr] = {}
+        self.computed: dict[str, Scalar] = {}
         """The expressions of the views' other columns, by engine name."""
         reference = reference_of(node)
         referenced = None if reference is None else state.catalog.table_by_id(reference.table_id)
@@ -110,7 +103,7 @@ class WrittenRelation:
         self._layers.append(_Layer(table, self._state.row_access, columns, condition))
         return columns
 
-    def _open_view(self, view: TableDescriptor) -> tuple[tuple[RelationColumn, ...], exp.Expr | None]:
+    def _open_view(self, view: TableDescriptor) -> tuple[tuple[RelationColumn, ...], Scalar | None]:
         state, query = self._state, view_query(view, self._state.names).unnest()
         reason = why_read_only(query, state.catalog)
         if reason is not None and self._command == MERGE:
@@ -132,14 +125,14 @@ class WrittenRelation:
             outputs = bind_outputs(state, query.expressions, scope, Clause.SELECT)
         own = []
         for (found, value), declared in zip(outputs, view.columns, strict=True):
-            value = self.expanded(coerce(value, TEXT) if type_of(value) == UNKNOWN else value)
-            name = value.name if isinstance(value, exp.Column) else found.engine_name
+            value = self.expanded(coerce(value, TEXT) if value.type == UNKNOWN else value)
+            name = value.name if isinstance(value, ColumnRef) else found.engine_name
             if name not in self.source.positions:
                 self.computed[name] = value
-            own.append(msgspec.structs.replace(found, name=declared.name, engine_name=name, type=type_of(value)))
+            own.append(msgspec.structs.replace(found, name=declared.name, engine_name=name, type=value.type))
         return tuple(own), condition
 
-    def expanded(self, tree: exp.Expr) -> exp.Expr:
+    def expanded(self, tree: Scalar) -> Scalar:
         """Return a bound tree with expressions in place of the views' computed columns."""
         return with_columns(tree, self.computed) if self.computed else tree
 
@@ -219,31 +212,31 @@ class WrittenRelation:
                 [self.computed[each.engine_name] for each in columns if each.engine_name in names & {*self.computed}]
             )
 
-    def restrict(self, commands: Sequence[str]) -> list[exp.Expr]:
+    def restrict(self, commands: Sequence[str]) -> list[Scalar]:
         """Hide the rows that the policies for some commands, or security barriers, hide.  Return the conditions of the other views."""
         if self.table.is_view:
-            return [copy_of(part) for layer in self._layers for part in conjuncts_of(layer.condition)]
-        policy, conditions = self._state.row_policy(self.source, commands), list[exp.Expr]()
+            return [part for layer in self._layers for part in conjuncts_of(layer.condition)]
+        policy, conditions = self._state.row_policy(self.source, commands), list[Scalar]()
         for layer in self._layers:
-            conditions += [copy_of(part) for part in conjuncts_of(layer.condition)]
+            conditions += conjuncts_of(layer.condition)
             if layer.table.is_view and is_on(layer.table.parameters, SECURITY_BARRIER):
                 policy, conditions = conjunction(guarded(policy, conditions)), []
         self.source.policy = policy
         return conditions
 
-    def policies(self, commands: Sequence[str], *, of_new_rows: bool) -> list[exp.Expr]:
+    def policies(self, commands: Sequence[str], *, of_new_rows: bool) -> list[Scalar]:
         """Bind the policies for some commands, as conditions on a row of the table."""
         found = [self._state.row_policy(self.source, (each,), of_new_rows=of_new_rows and each != SELECT) for each in commands]
         return [policy for policy in found if policy is not None]
 
-    def checked_views(self) -> list[tuple[TableDescriptor, exp.Expr]]:
+    def checked_views(self) -> list[tuple[TableDescriptor, Scalar]]:
         """Return the views whose conditions new rows must satisfy, from the table upwards, each with its condition."""
         found, is_cascaded = [], False
         for view, _, _, condition in reversed(self._layers[1:]):
             option = check_option_of(view.parameters)
             is_cascaded = is_cascaded or option == "cascaded"
             if condition is not None and (is_cascaded or option is not None):
-                found.append((view, copy_of(condition)))
+                found.append((view, condition))
         return found[::-1]
 
 

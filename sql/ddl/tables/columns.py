@@ -9,7 +9,6 @@ Invariants:
 
 import msgspec
 
-from dsdb.sql.bind.bound import TESTED
 from dsdb.sql.bind.definitions.constraints import repeats_key
 from dsdb.sql.bind.definitions.default_names import free_sequence_name
 from dsdb.sql.bind.definitions.expressions import is_volatile
@@ -42,6 +41,7 @@ from dsdb.sql.errors import (
     SqlError,
     SqlSyntaxError,
 )
+from dsdb.sql.ir.scalars import TESTED
 from dsdb.sql.parse.schema.alter_actions import AddColumn, AddIdentity, DropColumn, DropGenerated, SetDefault, SetIdentity, SetNotNull
 from dsdb.sql.parse.schema.constraints import Constraint
 from dsdb.sql.parse.schema.sequences import SequenceOptions

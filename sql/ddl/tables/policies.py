@@ -35,13 +35,7 @@ from dsdb.sql.ddl.core.objects import NORMAL, Address, Dependency
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.objects import NamedPart
-from dsdb.sql.errors import (
-    DuplicateObjectError,
-    FeatureNotSupportedError,
-    SqlError,
-    SqlSyntaxError,
-    UndefinedObjectError,
-)
+from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.rights.policies import AlterPolicyStatement, CreatePolicyStatement, PolicyStatement
 from dsdb.sql.parse.schema.alter_actions import SetRowSecurity
 from dsdb.sql.parse.trees import ParseTree

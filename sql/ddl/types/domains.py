@@ -16,7 +16,6 @@ from typing import Self
 
 import msgspec
 
-from dsdb.sql.bind.bound import TESTED
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.domains import changed_domain, create_domain_text, new_domain, unchecked_constraint_texts
 from dsdb.sql.bind.definitions.stored_texts import without_path
@@ -44,6 +43,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
     concerning,
 )
+from dsdb.sql.ir.scalars import TESTED
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainStatement, SetRequired
 from dsdb.sql.session.context.execution import BlockNeededError, Execution

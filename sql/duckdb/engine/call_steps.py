@@ -21,7 +21,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import duckdb
 
-from dsdb.sql.bind.engine_casts import engine_type
+from dsdb.sql.duckdb.casts import engine_type
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.types.sql_type import SqlType
 

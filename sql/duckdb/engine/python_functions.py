@@ -22,8 +22,8 @@ import duckdb
 import pyarrow as pa
 from duckdb.func import FunctionNullHandling, PythonUDFType
 
-from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.duckdb.casts import engine_type
 from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.arrays.engine import ARRAY_MACROS
 from dsdb.sql.functions.decimals import ENGINE_MACROS

@@ -13,7 +13,7 @@ import duckdb
 import pyarrow as pa
 from duckdb.func import FunctionNullHandling, PythonUDFType
 
-from dsdb.sql.bind.engine_casts import engine_type
+from dsdb.sql.duckdb.casts import engine_type
 from dsdb.sql.duckdb.engine.call_steps import Step
 from dsdb.sql.duckdb.engine.python_functions import plain_array, with_uuids
 from dsdb.sql.duckdb.engine.python_vectors import BatchSize, EngineWorkers, messages_of

@@ -21,13 +21,13 @@ import outcome
 import pyarrow as pa
 import trio
 
-from dsdb.sql.bind.large_values import large_values_as_tables
-from dsdb.sql.bind.rewriting import column_names
-from dsdb.sql.bind.scalars.evaluate import compile_row, is_evaluable
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.python_udfs import UDF_CALLS
+from dsdb.sql.ir.evaluate import compile_row, is_evaluable
+from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.runs.key_filters import KEYS_MAX, KeyFilter, filtered, is_filterable

@@ -5,13 +5,12 @@ from contextlib import aclosing
 
 import pyarrow as pa
 
-from dsdb.sql.bind.bound import type_of
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
 from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.history.table_changes import TableChanges
 from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.plan.engine.select import ChangesInput
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.types.text_format import format_text
@@ -86,4 +85,4 @@ class ChangeInputs:
     def _text(self, use: ChangesInput, place: int) -> str | None:
         node = use.moments[place]
         value = compile_scalar(node, {})((), self._execution.parameters)
-        return None if value is None else format_text(value, type_of(node))
+        return None if value is None else format_text(value, node.type)

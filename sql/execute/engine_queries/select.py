@@ -21,10 +21,10 @@ from typing import Protocol, TypeAlias
 import pyarrow as pa
 import trio
 
-from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.duckdb.engine.column_calls import with_calls
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.engine_queries.leaves import gather
 from dsdb.sql.execute.engine_queries.local_semi_joins import reduce_scans

@@ -6,6 +6,7 @@ from contextlib import aclosing
 import msgspec
 import pyarrow as pa
 
+from dsdb.sql.ir.scalars import ColumnRef
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst
 from dsdb.sql.plan.runs.stages import leaf_schema
 from dsdb.sql.plan.runs.strategy import StreamLeaf
@@ -41,7 +42,7 @@ async def stream_leaf(
                 arrays = rows.columns
                 if stage.sql is None:
                     # The scan gives its columns in its own order, each once.
-                    arrays = [rows.column(output.value.name) for output in plan.leaves[0].outputs or ()]
+                    arrays = [rows.column(value.name) for _, value in plan.leaves[0].outputs or () if isinstance(value, ColumnRef)]
                 yield pa.RecordBatch.from_arrays(as_result(arrays, schema), schema=schema)
             if limit == 0:
                 return

@@ -14,12 +14,12 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 
-from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.groups import sorter
 from dsdb.sql.execute.operators.locks import check_count, key_finder, key_finders, locker, unrecorded_run
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import compile_counts, projecting
+from dsdb.sql.ir.scalars import sorted_values
 from dsdb.sql.plan.operators import SkipLocked
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.table.table_rows import Row
@@ -41,8 +41,8 @@ class CompiledCandidates:
         self.all_keys = key_finder(skip.tables, columns)
         self._skipping_keys = key_finder([each for each in skip.tables if each.wait is RowWait.SKIP], columns)
         self._finders, self._lock_others = key_finders(skip.tables, RowWait.SKIP, columns), locker(skip.tables, columns)
-        self._order = projecting([each.value for each in sort_keys(skip.order)], skip.source.columns, compile_) if skip.order else None
-        self._sort = sorter(sort_keys(skip.order))
+        self._order = projecting(sorted_values(skip.order), skip.source.columns, compile_) if skip.order else None
+        self._sort = sorter(skip.order)
 
     async def free_rows(self, candidates: Sequence[Row], run: Run) -> dict[Row, list[Row]]:
         """Lock the candidates that are free, and return the rows that the query still gives for each."""

@@ -10,34 +10,20 @@ Invariants:
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias, assert_never, cast
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import (
-    arguments_of,
-    branches_of,
-    column,
-    else_of,
-    overload_of,
-    results_of,
-    routine_of,
-    type_of,
-    vector_function_of,
-)
 from dsdb.sql.bind.context.binder import Compiled
-from dsdb.sql.bind.facts import IS_IN_POLICY, ORIGIN
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.reductions import reduction_of
-from dsdb.sql.bind.relational import SubQueryKind
-from dsdb.sql.bind.rewriting import is_effect, nodes_in, rewritten
-from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
-from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step, fill_once
 from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.reductions import Reducer
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions.arrays.building import accumulated
-from dsdb.sql.plan.operators import Operator, Subplan, subplan_of, subplans_in
+from dsdb.sql.ir.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
+from dsdb.sql.ir.properties import is_effect
+from dsdb.sql.ir.relational import SubQueryKind, own_nodes
+from dsdb.sql.ir.rewriting import nodes_in, rewritten, with_draws_as_columns
+from dsdb.sql.ir.scalars import And, Call, Case, Coalesce, Comparator, Or, Scalar, column, comparator_of, flattened
+from dsdb.sql.plan.operators import Operator, PlannedQuery, Subplan, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.resources.worker_thread import is_statement_heavy
@@ -65,7 +51,7 @@ def positions_of(columns: Sequence[str]) -> dict[str, int]:
     return {name: position for position, name in enumerate(columns)}
 
 
-def has_effects(scalars: Iterable[exp.Expr]) -> bool:
+def has_effects(scalars: Iterable[Scalar]) -> bool:
     """Tell whether evaluating some planned scalars has effects, so that it must be done for one row after another."""
     return any(any(map(is_effect, nodes_in(node))) or any(subplan.has_effects for subplan in subplans_in(node)) for node in scalars)
 
@@ -76,40 +62,40 @@ def compile_single_value(query: WholeQuery) -> Compiled | None:
     return compile_scalar(value, {}) if value is not None and is_immediate(value) and is_evaluable(value) else None
 
 
-def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Awaited:
+def compile_awaited(node: Scalar, columns: Sequence[str], compile_: Compile) -> Awaited:
     """Compile a planned scalar over rows with some columns."""
     if is_immediate(node):
         return _immediate(node, columns)
     rest, draws = with_draws_as_columns(node)
     if draws:
         return _after(rest, columns, {name: compile_awaited(draw, columns, compile_) for name, draw in draws.items()}, compile_)
-    origins = [ORIGIN.of(each) for each in nodes_in(node) if ORIGIN.is_on(each)]
+    origins = [each.origin for each in own_nodes(node) if isinstance(each, Call | PlannedQuery) and each.origin is not None]
     if _RESULTS not in columns and len(set(origins)) < len(origins):
         with_results = compile_awaited(node, (*columns, _RESULTS), compile_)
         return lambda row, run: with_results((*row, cast(Any, {})), run)
 
-    def part(operand: exp.Expr) -> Awaited:
+    def part(operand: Scalar) -> Awaited:
         return compile_awaited(operand, columns, compile_)
 
-    if (subplan := subplan_of(node)) is not None:
-        return _subplan(subplan, list(map(part, arguments_of(node))), positions_of(columns), compile_, ORIGIN.get(node))
-    if (vector := vector_function_of(node)) is not None:
-        return _vector_call(vector, list(map(part, arguments_of(node))))
-    if is_effect(node):
-        return _call(node, list(map(part, arguments_of(node))), positions_of(columns).get(_RESULTS), compile_)
-    if isinstance(node, exp.And | exp.Or):
-        return _connector(list(map(part, node.flatten())), decisive=isinstance(node, exp.Or))
-    if isinstance(node, exp.Case) and (number_of := compile_branch_number(node, positions_of(columns))) is not None:
-        values = list(map(part, results_of(node)))
+    if isinstance(node, PlannedQuery):
+        return _subplan(node.subplan, list(map(part, node.operands)), positions_of(columns), compile_, node.origin)
+    if isinstance(node, Call) and node.vector_function is not None:
+        return _vector_call(node.vector_function, list(map(part, node.operands)))
+    if isinstance(node, Call) and node.overload.has_effect:
+        return _call(node, list(map(part, node.operands)), positions_of(columns).get(_RESULTS), compile_)
+    if isinstance(node, And | Or):
+        return _connector(list(map(part, flattened(node, type(node)))), decisive=isinstance(node, Or))
+    if isinstance(node, Case) and (number_of := compile_branch_number(node, positions_of(columns))) is not None:
+        values = list(map(part, node.results))
         return lambda row, run: values[number_of(row, run.values)](row, run)
-    if isinstance(node, exp.Case):
-        return _case([(part(when), part(value)) for when, value in branches_of(node)], part(else_of(node)))
-    if isinstance(node, exp.Coalesce):
-        return _coalesce(list(map(part, arguments_of(node))))
+    if isinstance(node, Case):
+        return _case([(part(when), part(value)) for when, value in node.branches], part(node.default))
+    if isinstance(node, Coalesce):
+        return _coalesce(list(map(part, node.operands)))
     return _after_operands(node, columns, compile_)
 
 
-def _immediate(node: exp.Expr, columns: Sequence[str]) -> Awaited:
+def _immediate(node: Scalar, columns: Sequence[str]) -> Awaited:
     """Compile a scalar that waits only for a thread, if its values are long."""
     positions = positions_of(columns)
     evaluate, is_long = compile_scalar(node, positions), long_values_test([node], positions)
@@ -122,7 +108,7 @@ def _immediate(node: exp.Expr, columns: Sequence[str]) -> Awaited:
     return immediate
 
 
-def _after(node: exp.Expr, columns: Sequence[str], values: Mapping[str, Awaited], compile_: Compile) -> Awaited:
+def _after(node: Scalar, columns: Sequence[str], values: Mapping[str, Awaited], compile_: Compile) -> Awaited:
     """Compile a scalar that reads some values as further columns of the row."""
     rest = compile_awaited(node, (*columns, *values), compile_)
 
@@ -132,23 +118,23 @@ def _after(node: exp.Expr, columns: Sequence[str], values: Mapping[str, Awaited]
     return evaluate
 
 
-def _after_operands(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Awaited:
+def _after_operands(node: Scalar, columns: Sequence[str], compile_: Compile) -> Awaited:
     """Compile a node that needs all its operands.  The awaited ones become further columns of the row."""
     operands: dict[str, Awaited] = {}
 
-    def replace(operand: exp.Expr) -> exp.Expr | None:
+    def replace(operand: Scalar) -> Scalar | None:
         if operand is node or is_immediate(operand):
             return None if operand is node else operand
         name = f"operand {len(operands)}"
         operands[name] = compile_awaited(operand, columns, compile_)
-        return column(name, type_of(operand), nullable=True)
+        return column(name, operand.type, nullable=True)
 
     return _after(rewritten(node, replace), columns, operands, compile_)
 
 
-def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None, compile_: Compile) -> Awaited:
-    overload, origin = overload_of(node), ORIGIN.of(node)
-    routine, reducer = routine_of(node), reducer_of(node, compile_)
+def _call(node: Call, operands: Sequence[Awaited], results_at: int | None, compile_: Compile) -> Awaited:
+    overload, origin = node.overload, node.origin
+    routine, reducer = node.routine, reducer_of(node, compile_)
     effect = overload.name if routine is None and reducer is None else None
 
     async def evaluate(row: Row, run: Run) -> Any:
@@ -168,9 +154,9 @@ def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None, c
     return evaluate
 
 
-def reducer_of(node: exp.Expr, compile_: Compile) -> Reducer | None:
+def reducer_of(node: Call, compile_: Compile) -> Reducer | None:
     """Compile the reduction of a call; None if it has none."""
-    reduction = reduction_of(node)
+    reduction = node.reduction
     return None if reduction is None else Reducer(reduction, lambda scalar, columns: compile_awaited(scalar, columns, compile_))
 
 
@@ -181,14 +167,13 @@ def _vector_call(function: VectorFunction, operands: Sequence[Awaited]) -> Await
     return evaluate
 
 
-async def await_routine(call: exp.Expr, arguments: Sequence[Any], run: Run) -> Any:
+async def await_routine(call: Call, arguments: Sequence[Any], run: Run) -> Any:
     """Call a user's function."""
     if run.meter.spend(ROUTINE_COST):
         await run.pause()
-    execution = run.present() if IS_IN_POLICY.is_on(call) and run.execution.session.reads_past else run.execution
-    routine = routine_of(call)
-    assert routine is not None, "the caller has checked it"
-    return await execution.services.call_routine(execution, routine, arguments)
+    execution = run.present() if call.is_in_policy and run.execution.session.reads_past else run.execution
+    assert call.routine is not None, "the caller has checked it"
+    return await execution.services.call_routine(execution, call.routine, arguments)
 
 
 def _connector(operands: Sequence[Awaited], *, decisive: bool) -> Awaited:
@@ -289,11 +274,11 @@ def _only_value(rows: Sequence[Row]) -> Any:
     return rows[0][0] if rows else None
 
 
-def _quantified(comparison: exp.Expr, *, decisive: bool) -> Callable[[Sequence[Row]], Callable[[Any], bool | None]]:
+def _quantified(comparison: Scalar, *, decisive: bool) -> Callable[[Sequence[Row]], Callable[[Any], bool | None]]:
     """Compile ANY, which one true comparison decides, or ALL, which a false one decides."""
     compare = compile_scalar(comparison, {"left": 0, "right": 1})
-    key = pair_key(*arguments_of(comparison)) or (lambda value: value)
-    is_hashed = isinstance(comparison, exp.EQ if decisive else exp.NEQ)
+    key = pair_key(*comparison.operands) or (lambda value: value)
+    is_hashed = comparator_of(comparison) is (Comparator.EQ if decisive else Comparator.NE)
 
     def bind_test(rows: Sequence[Row]) -> Callable[[Any], bool | None]:
         items = [row[0] for row in rows if row[0] is not None]

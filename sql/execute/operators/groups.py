@@ -3,14 +3,12 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeAlias
 
-from dsdb.sql.bind.bound import Scalar, arguments_of, call_of, overload_of, type_of
-from dsdb.sql.bind.call_clauses import SortKey, bare_call, filter_of, sort_keys, sort_keys_of
-from dsdb.sql.bind.facts import IS_DISTINCT, OUTER_COLUMN
 from dsdb.sql.bind.queries.group_by import GROUPING
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, Step, equality_key, filtering, projecting
 from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.ir.scalars import AggregateCall, Parameter, Scalar, SortKey, column_of, type_of
 from dsdb.sql.plan.operators import Aggregate, Sort
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
@@ -27,7 +25,7 @@ Process: TypeAlias = Callable[[Sequence[Row], Sequence[Row]], Awaitable[int]]
 
 def sorter(order: Sequence[SortKey]) -> Callable[[Sequence[Row]], list[int]]:
     """Return a function from the values of an ORDER BY for some rows to the numbers of these rows in that order.  Ties keep theirs."""
-    elements = [(comparison_key(type_of(each.value)), each.is_descending, each.nulls_first) for each in order]
+    elements = [(comparison_key(each.value.type), each.is_descending, each.nulls_first) for each in order]
 
     def numbers_of(rows: Sequence[Row]) -> list[int]:
         numbers = list(range(len(rows)))
@@ -46,7 +44,7 @@ def sorter(order: Sequence[SortKey]) -> Callable[[Sequence[Row]], list[int]]:
 
 def sorted_key(keys: Sequence[Scalar], places: Sequence[int]) -> Callable[[Row], object] | None:
     """Return the function from the values of some keys to the part by which rows come sorted; None if there is none."""
-    pick, key_of = picker(places), equality_key([type_of(keys[place]) for place in places])
+    pick, key_of = picker(places), equality_key([keys[place].type for place in places])
     return (lambda values: key_of(pick(values))) if places else None
 
 
@@ -77,7 +75,7 @@ async def in_runs(source: Producer, keys: Step, run_of: Callable[[Row], object] 
 
 def compile_sort(sort: Sort, compile_: Compile) -> Producer:
     """Compile a sort."""
-    order = sort_keys(sort.order)
+    order = sort.order
     source, numbers_of, values = compile_(sort.source), sorter(order), [element.value for element in order]
     keys, run_of = projecting(values, sort.source.columns, compile_), sorted_key(values, range(sort.presorted))
 
@@ -98,9 +96,9 @@ def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
     source, columns = compile_(aggregate.source), aggregate.source.columns
     keys, key_of = projecting(aggregate.keys, columns, compile_), equality_key(list(map(type_of, aggregate.keys)))
     names = aggregate.columns[: len(aggregate.keys)]
-    folds = {id(node): compile_call(node, columns, compile_) for node in aggregate.aggregates if call_of(node) != GROUPING}
+    folds = {id(node): compile_call(node, columns, compile_) for node in aggregate.aggregates if node.overload.key != GROUPING}
 
-    def call_for(node: Scalar, keyed: frozenset[str]) -> OfGroup:
+    def call_for(node: AggregateCall, keyed: frozenset[str]) -> OfGroup:
         return folds.get(id(node)) or _compile_grouping(node, keyed)
 
     sets = [([name in keyed for name in names], [call_for(node, keyed) for node in aggregate.aggregates]) for keyed in aggregate.sets]
@@ -130,9 +128,9 @@ def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
     return produce
 
 
-def _compile_grouping(node: Scalar, keyed: frozenset[str]) -> OfGroup:
+def _compile_grouping(node: AggregateCall, keyed: frozenset[str]) -> OfGroup:
     """Compile GROUPING for one grouping set: it has a bit for each argument that is not among the keys."""
-    bits = sum([(_key_name(key) not in keyed) << place for place, key in enumerate(reversed(arguments_of(node)))])
+    bits = sum([(_key_name(key) not in keyed) << place for place, key in enumerate(reversed(node.arguments))])
 
     async def evaluate(rows: Sequence[Row], run: Run) -> int:
         return bits
@@ -140,24 +138,23 @@ def _compile_grouping(node: Scalar, keyed: frozenset[str]) -> OfGroup:
     return evaluate
 
 
-def _key_name(key: Scalar) -> str:
+def _key_name(key: Scalar) -> str | None:
     """Return the column of a planned key, which is a parameter if an outer query has it."""
-    return OUTER_COLUMN.get(key) or key.name
+    return key.outer_column if isinstance(key, Parameter) else column_of(key)
 
 
-def compile_call(node: Scalar, columns: Sequence[str], compile_: Compile) -> OfGroup:
+def compile_call(call: AggregateCall, columns: Sequence[str], compile_: Compile) -> OfGroup:
     """Compile a planned aggregate, with its FILTER, ORDER BY and DISTINCT, to a function of a group's rows."""
-    call, condition = bare_call(node), filter_of(node)
-    passing = None if condition is None else filtering([condition], columns, compile_)
-    operands, order = arguments_of(call), sort_keys_of(call)
-    overload, is_distinct = overload_of(call), IS_DISTINCT.is_on(call)
+    passing = None if call.condition is None else filtering([call.condition], columns, compile_)
+    operands, order = list(call.arguments), call.order
+    overload, is_distinct = call.overload, call.is_distinct
     if len(operands) < len(overload.arguments):
         operands.append(order[0].value)  # WITHIN GROUP gives the last argument
     if is_distinct and not order:
-        order = list(map(SortKey, operands))  # PostgreSQL sorts to find the distinct values
+        order = tuple(map(SortKey, operands))  # PostgreSQL sorts to find the distinct values
     assert overload.fold is not None, "as planned"
     types = list(map(type_of, operands))
-    fold, key_of, numbers_of = overload.fold(types, type_of(call)), equality_key(types), sorter(order)
+    fold, key_of, numbers_of = overload.fold(types, call.type), equality_key(types), sorter(order)
     arguments, keys = projecting(operands, columns, compile_), projecting([element.value for element in order], columns, compile_)
     # DISTINCT sorts by the arguments, which must not be evaluated again if they are volatile.
     places = [operands.index(element.value) for element in order if is_distinct and element.value in operands]

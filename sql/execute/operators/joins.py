@@ -6,7 +6,6 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any
 
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
 from dsdb.sql.execute.operators.pulling import PulledRows
@@ -14,6 +13,7 @@ from dsdb.sql.execute.operators.read_ahead import reading_ahead
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
 from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.ir.scalars import ColumnRef
 from dsdb.sql.plan.operators import HashJoin, JoinKind, MergeJoin, NestedLoop
 from dsdb.sql.plan.tree.scalars import RUN_COST
 from dsdb.sql.table.table_rows import Row, picker
@@ -87,7 +87,7 @@ class _CompiledHashJoin:
         self._source, self._inner = compile_(join.source), compile_(join.inner)
         self._source_keys = projecting([ours for ours, _ in join.keys], join.source.columns, compile_)
         self._inner_keys = projecting([theirs for _, theirs in join.keys], join.inner.columns, compile_)
-        key_of = equality_key([type_of(ours if comparison_key(type_of(ours)) else theirs) for ours, theirs in join.keys])
+        key_of = equality_key([(ours if comparison_key(ours.type) else theirs).type for ours, theirs in join.keys])
         self._key_of: Callable[[Row], object] = lambda values: None if None in values else key_of(values)
         self._passing = filtering(join.conditions, join.columns, compile_) if join.conditions else None
         self._no_source, self._no_inner = (None,) * len(join.source.columns), (None,) * len(join.inner.columns)
@@ -111,7 +111,8 @@ class _CompiledHashJoin:
 
     async def merge(self, join: MergeJoin, run: Run, consume: Consumer, wanted: int) -> int:
         """Give the joined rows of sorted sides: join each batch of the source with the inner rows from its first key to its last."""
-        ours, theirs = (positions_of(side.columns)[key.name] for side, key in zip((join.source, join.inner), join.keys[0]))
+        names = [key.name for key in join.keys[0] if isinstance(key, ColumnRef)]
+        ours, theirs = (positions_of(side.columns)[name] for side, name in zip((join.source, join.inner), names))
         is_before: Callable[[Any, Any], bool] = operator.gt if join.is_descending else operator.lt
         inner: PulledRows | None = None
         others: list[Row] = []

@@ -8,13 +8,12 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, TypeAlias
 
-from dsdb.sql.bind.bound import Scalar, arguments_of, call_of, column_of, constant_of, has_value, parameter_of, type_of
-from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
 from dsdb.sql.functions.texts.patterns.translation import may_be_slow
 from dsdb.sql.functions.texts.regex import takes_pattern
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar
 from dsdb.sql.plan.assumptions import LENGTHENING
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
@@ -36,17 +35,17 @@ LongValuesTest: TypeAlias = Callable[[Sequence[Row], Sequence[Datum]], bool]
 
 def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) -> LongValuesTest | None:
     """Compile the test for some scalars; None if they only call functions that are quick at any length."""
-    calls = [(node, OVERLOADS[key]) for scalar in scalars for node in nodes_in(scalar) if (key := call_of(node)) and not has_value(node)]
+    calls = [node for node in own_nodes(*scalars) if isinstance(node, Call)]
     # The engine lacks the functions that are written in Python, and calls them too.
-    slow = [node for node, overload in calls if overload.name in LENGTHENING or UDF_CALLS.search(str(overload.engine))]
-    patterns = [part for node, overload in calls if takes_pattern(overload.name) for part in _pattern_parts(node)]
-    if any(has_value(part) and _backtracks(constant_of(part)) for part in patterns):
+    slow = [node for node in calls if node.overload.name in LENGTHENING or UDF_CALLS.search(str(node.overload.engine))]
+    patterns = [part for node in calls if takes_pattern(node.overload.name) for part in own_nodes(*node.arguments[1:2])]
+    if any(isinstance(part, Constant) and _backtracks(part.value) for part in patterns):
         return lambda rows, values: True
     pattern_columns, pattern_parameters = _places(patterns, positions)
     if not (slow or pattern_columns or pattern_parameters):
         return None
-    parts = [part for call in slow for part in nodes_in(call)]
-    constants = _size([constant_of(part) for part in parts if has_value(part)])
+    parts = own_nodes(*slow)
+    constants = _size([part.value for part in parts if isinstance(part, Constant)])
     if constants > BYTES_MAX or may_lengthen(scalars):
         return lambda rows, values: True
     columns, parameters = _places(parts, positions)
@@ -62,12 +61,8 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
 
 def _places(nodes: Sequence[Scalar], positions: Mapping[str, int]) -> tuple[list[int], list[int]]:
     """Return the positions of the columns among some nodes, and those of the parameters."""
-    columns = sorted({positions[name] for node in nodes if (name := column_of(node)) is not None and name in positions})
-    return columns, sorted({number - 1 for number in map(parameter_of, nodes) if number is not None})
-
-
-def _pattern_parts(call: Scalar) -> list[Scalar]:
-    return [part for pattern in arguments_of(call)[1:2] for part in nodes_in(pattern)]
+    columns = sorted({positions[node.name] for node in nodes if isinstance(node, ColumnRef) and node.name in positions})
+    return columns, sorted({node.number - 1 for node in nodes if isinstance(node, Parameter)})
 
 
 def _backtracks(value: Any) -> bool:
@@ -77,16 +72,15 @@ def _backtracks(value: Any) -> bool:
 
 def may_lengthen(scalars: Sequence[Scalar]) -> bool:
     """Tell whether some scalars may make long values of short ones."""
-    nodes = [node for scalar in scalars for node in nodes_in(scalar)]
-    return any(_lengthens(node) for node in nodes if (key := call_of(node)) and OVERLOADS[key].name in LENGTHENING)
+    return any(_lengthens(node) for node in own_nodes(*scalars) if isinstance(node, Call) and node.overload.name in LENGTHENING)
 
 
-def _lengthens(call: Scalar) -> bool:
+def _lengthens(call: Call) -> bool:
     """Tell whether a call may make a long value of short ones.  One whose numbers are small constants does not."""
-    numbers = [each for each in arguments_of(call) if type_of(each).is_numeric or type_of(each).is_array]
     if call.name == "format":
-        return not has_value(arguments_of(call)[0]) or "*" in str(constant_of(arguments_of(call)[0]))
-    return not all(has_value(each) and isinstance(number := constant_of(each), int) and number <= _SMALL_NUMBER_MAX for each in numbers)
+        return not isinstance(template := call.arguments[0], Constant) or "*" in str(template.value)
+    numbers = [each for each in call.arguments if each.type.is_numeric or each.type.is_array]
+    return not all(isinstance(each, Constant) and isinstance(each.value, int) and each.value <= _SMALL_NUMBER_MAX for each in numbers)
 
 
 async def evaluate_long(work: Work, rows: Sequence[Row], run: Run) -> Sequence[Row]:

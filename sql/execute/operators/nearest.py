@@ -19,7 +19,6 @@ import msgspec
 import numpy as np
 import pyarrow as pa
 
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.catalog.options.storage_parameters import number_of
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
@@ -106,7 +105,7 @@ class _NearestScan:
 
     def _nearest(self, query: Datum, count: int, run: Run) -> Nearest:
         order, stored = self._order, vector_type(self._columns[self._position].type)
-        compared = vector_type(type_of(order.query))
+        compared = vector_type(order.query.type)
         assert compared is not None, "an operand of a distance"
         items = np.frombuffer(query if isinstance(query, bytes) else b"", f"<{compared.letter}")
         return Nearest(

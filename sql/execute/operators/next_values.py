@@ -5,10 +5,10 @@ from typing import Any
 
 import pyarrow as pa
 
-from dsdb.sql.bind.bound import column_of
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.scalars import ColumnRef, column_of
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, NextValues, Operator, Project
 from dsdb.sql.session.commands.sequences import next_values
 from dsdb.sql.table.table_rows import Row
@@ -49,4 +49,4 @@ async def with_nextval(plan: Operator, found: pa.Table, run: Run) -> pa.Table:
     calls: list[Any] = [compile_scalar(node, {})((), run.values) for node in plan.source.sequences]
     added = [pa.array(values, pa.int64()) for values in await next_values(run.execution, calls, found.num_rows)]
     columns = dict(zip(plan.source.columns, [*found.columns, *added]))
-    return pa.table([columns[value.name] for value in plan.values], names=list(plan.columns))
+    return pa.table([columns[value.name] for value in plan.values if isinstance(value, ColumnRef)], names=list(plan.columns))

@@ -17,15 +17,16 @@ from typing import Any
 import msgspec
 import pyarrow as pa
 
-from dsdb.sql.bind.bound import Scalar
-from dsdb.sql.bind.rewriting import is_effect, is_volatile, nodes_in
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import ObjectNotInStateError
 from dsdb.sql.execute.operators.candidates import Candidates, CompiledCandidates
 from dsdb.sql.execute.operators.engine_runs import gathered
 from dsdb.sql.execute.operators.expressions import Compile, has_effects
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Meter, Run, collect
 from dsdb.sql.execute.operators.steps import Step, compile_counts, filtering, projecting
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.properties import is_effect, is_volatile
+from dsdb.sql.ir.rewriting import nodes_in
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Filter, Limit, NextValues, Operator, Project, SkipLocked, Snapshot, subplans_in
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import rows_of_batch

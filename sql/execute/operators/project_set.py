@@ -9,12 +9,12 @@ import itertools
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, parameter_of, routine_of
-from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.execute.operators.expressions import Compile, await_routine, has_effects
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import projecting
 from dsdb.sql.functions.sets import ORDINALITY
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.scalars import Call, Parameter
 from dsdb.sql.plan.operators import ProjectSet
 from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread
 from dsdb.sql.table.table_rows import Row
@@ -31,16 +31,18 @@ def compile_project_set(project: ProjectSet, compile_: Compile) -> Producer:
 
 class _CompiledProjectSet:
     def __init__(self, project: ProjectSet, compile_: Compile) -> None:
-        arguments = [argument for call in project.calls for argument in arguments_of(call)]
+        calls = [call for call in project.calls if isinstance(call, Call)]
+        assert len(calls) == len(project.calls), "as planned"
+        arguments = [argument for call in calls for argument in call.operands]
         self._source, self._arguments = compile_(project.source), projecting(arguments, project.source.columns, compile_)
         self._is_lazy = has_effects(project.calls)
-        self._parameters = [number - 1 for argument in arguments for number in map(parameter_of, nodes_in(argument)) if number is not None]
-        ends = list(itertools.accumulate([len(arguments_of(call)) for call in project.calls]))
+        self._parameters = [node.number - 1 for node in own_nodes(*arguments) if isinstance(node, Parameter)]
+        ends = list(itertools.accumulate([len(call.operands) for call in calls]))
         self._places = list(map(slice, [0, *ends], ends))
         """For each call, the place of its arguments among those of all."""
-        self._functions = [overload_of(call).elements for call in project.calls]
-        self._routines = [(at, call) for at, call in enumerate(project.calls) if routine_of(call) is not None]
-        self._number_at = next((at for at, call in enumerate(project.calls) if call.name == ORDINALITY), None)
+        self._functions = [call.overload.elements for call in calls]
+        self._routines = [(at, call) for at, call in enumerate(calls) if call.routine is not None]
+        self._number_at = next((at for at, call in enumerate(calls) if call.name == ORDINALITY), None)
         self._unmatched: list[Row] = [(None,) * len(project.calls)] if project.is_outer else []
 
     def produce(self, run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
@@ -85,8 +87,8 @@ async def _listed(rows: Iterator[Row], is_long: bool) -> list[Row]:
     return await evaluate_in_thread(lambda: list(rows)) if is_long else list(rows)
 
 
-async def _rows(call: Scalar, arguments: Row, run: Run) -> Sequence[Any]:
-    found, called = await await_routine(call, arguments, run), routine_of(call)
+async def _rows(call: Call, arguments: Row, run: Run) -> Sequence[Any]:
+    found, called = await await_routine(call, arguments, run), call.routine
     return (found or ()) if called is not None and called.routine.returns_set else (found,)
 
 

@@ -14,8 +14,8 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
-from dsdb.sql.bind.scalars.inlining import Evaluator, is_leaf, parameter_position
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
+from dsdb.sql.ir.evaluators import Evaluator, is_leaf, parameter_position
 from dsdb.sql.plan.operators import Arguments, HashJoin, NestedLoop, Operator, Scan
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.storage.datum import Datum

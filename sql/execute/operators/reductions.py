@@ -1,4 +1,4 @@
-"""Runs reductions (`dsdb.sql.bind.reductions`): over the items of an array, or over the frames of a window.
+"""Runs reductions (`dsdb.sql.ir.scalars.Reduction`): over the items of an array, or over the frames of a window.
 
 Invariants:
 - A long reduction lets other tasks run, and can be cancelled.
@@ -9,13 +9,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import groupby
 from typing import Any, TypeAlias
 
-from dsdb.sql.bind.bound import Scalar, type_of
-from dsdb.sql.bind.reductions import Reduction
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.operators.long_values import note_long_values
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.result_length import check_items
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.scalars import Reduction, Scalar
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
@@ -45,7 +44,7 @@ class Reducer:
         positions = {name: at for at, name in enumerate(columns)}
         self._immediate = compile_scalar(reduction.step, positions) if is_immediate(reduction.step) else None
         """The step, if it need not wait."""
-        self._keys = [comparison_key(type_of(each)) for each in reduction.values] if reduction.is_distinct else None
+        self._keys = [comparison_key(each.type) for each in reduction.values] if reduction.is_distinct else None
         self._has_rows, self._only_appends = reduction.has_rows, reduction.only_appends
 
     async def of_array(self, operands: Sequence[Any], run: Run) -> Any:

@@ -15,7 +15,6 @@ from functools import partial
 from operator import itemgetter
 from typing import Any, TypeAlias
 
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.operators.batching import BATCHED
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
@@ -24,6 +23,7 @@ from dsdb.sql.execute.operators.nearest import compile_nearest
 from dsdb.sql.execute.operators.read_ahead import reading_ahead
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import filtering
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.tree.scans import LOOKUP_COST, SKIP_COST

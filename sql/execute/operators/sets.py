@@ -5,14 +5,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 
-from dsdb.sql.bind.bound import Scalar
-from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.execute.operators.batching import fill_once
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.groups import sorter
 from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key, projecting, through
+from dsdb.sql.ir.scalars import SortKey
 from dsdb.sql.plan.operators import Append, CteScan, RecursiveUnion, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST
 from dsdb.sql.resources.memory_budget import HeldRows
@@ -35,10 +34,9 @@ def compile_append(append: Append, compile_: Compile) -> Producer:
 
 
 def merging(
-    elements: Sequence[Scalar], columns: Sequence[str], compile_: Compile
+    order: Sequence[SortKey], columns: Sequence[str], compile_: Compile
 ) -> Callable[[Sequence[Producer], Run, Consumer, int], Awaitable[int]]:
     """Merge sorted sources: sort their present batches together, and give the rows up to the end of the first batch that ends."""
-    order = sort_keys(elements)
     keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
 
     async def produce(sources: Sequence[Producer], run: Run, consume: Consumer, wanted: int) -> int:

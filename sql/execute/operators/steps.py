@@ -8,9 +8,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, TypeAlias
 
-from dsdb.sql.bind.bound import Scalar, call_of, column_of, routine_of, type_of, vector_function_of
-from dsdb.sql.bind.rewriting import nodes_in
-from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
 from dsdb.sql.execute.operators.expressions import Awaited, Compile, compile_awaited, has_effects, positions_of
@@ -25,6 +22,10 @@ from dsdb.sql.execute.operators.long_values import (
 )
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.ir.evaluate import compile_row, compile_scalar
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.rewriting import nodes_in
+from dsdb.sql.ir.scalars import Call, ColumnRef, Scalar, routine_of, type_of
 from dsdb.sql.plan.operators import Distinct, Filter, Limit, Project, Values, subplans_in
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
@@ -51,7 +52,7 @@ def _immediate(work: Work, long_work: Work, is_long: LongValuesTest | None) -> S
 def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
     """Return a function that evaluates scalars for each row of a batch, with shared requests of sub-queries and functions."""
     subplans = [subplan for node in scalars for subplan in subplans_in(node)]
-    width = CALLS_MAX if any(vector_function_of(part) for node in scalars for part in nodes_in(node)) else 1
+    width = CALLS_MAX if any(isinstance(part, Call) and part.vector_function for node in scalars for part in nodes_in(node)) else 1
     width = 1 if has_effects(scalars) else RUNS_MAX if any(subplan.arguments.columns for subplan in subplans) else width
     # The first row runs the uncorrelated sub-queries alone, or each row of its batch would.
     first = width if all(subplan.arguments.columns for subplan in subplans) else 1
@@ -90,8 +91,9 @@ def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Co
 def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Compile) -> Step:
     """Compile the step that turns each row into the values of planned scalars."""
     positions = positions_of(columns)
-    if all(map(column_of, scalars)):
-        pick = picker([positions[node.name] for node in scalars])
+    names = [node.name for node in scalars if isinstance(node, ColumnRef)]
+    if len(names) == len(scalars):
+        pick = picker([positions[name] for name in names])
 
         async def picked(rows: Sequence[Row], run: Run) -> Sequence[Row]:
             return list(map(pick, rows))
@@ -103,7 +105,7 @@ def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Comp
         def made(rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
             return [make(row, values) for row in rows]
 
-        has_calls = any(call_of(part) for node in scalars for part in nodes_in(node))
+        has_calls = Call in map(type, own_nodes(*scalars))
         return _immediate(
             made, partial(counted_rows, make) if has_calls else made, long_values_test(scalars, positions) if has_calls else None
         )
@@ -197,12 +199,12 @@ def compile_filter(filter_: Filter, compile_: Compile) -> Producer:
 def compile_project(project: Project, compile_: Compile) -> Producer:
     """Compile a projection.  One that changes no row costs nothing."""
     source, columns, values = compile_(project.source), project.source.columns, project.values
-    kept = list(map(column_of, values))
-    if not project.keeps_source and tuple(kept) == columns:
-        return source
-    if not project.keeps_source and None not in kept:
+    kept = [node.name for node in values if isinstance(node, ColumnRef)]
+    if not project.keeps_source and len(kept) == len(values):
+        if tuple(kept) == columns:
+            return source
         positions = positions_of(columns)
-        pick = picker([positions[node.name] for node in values])
+        pick = picker([positions[name] for name in kept])
         return lambda run, consume, wanted: source(run, lambda rows: consume(list(map(pick, rows))), wanted)
     compute = projecting(values, columns, compile_)
 

@@ -12,14 +12,13 @@ from functools import partial
 from itertools import groupby
 from typing import Any, NamedTuple, TypeAlias
 
-from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, type_of
-from dsdb.sql.bind.call_clauses import FrameEnd, WindowFrame, bare_call, filter_of, frame_of, sort_keys
 from dsdb.sql.errors import FrameOffsetError, NthValueError, NtileError, NullNotAllowedError
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited, reducer_of
 from dsdb.sql.execute.operators.groups import INLINE_ROWS_MAX, in_runs, sorted_key, sorter
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import equality_key, projecting
 from dsdb.sql.functions.registry import Fold
+from dsdb.sql.ir.scalars import AggregateCall, FrameEnd, WindowFrame, type_of
 from dsdb.sql.plan.operators import Window
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
@@ -44,10 +43,10 @@ class Partition(NamedTuple):
 def compile_window(window: Window, compile_: Compile) -> Producer:
     """Compile the calls over one PARTITION BY and ORDER BY.  The rows leave in that order."""
     source, columns, width = compile_(window.source), window.source.columns, len(window.partition)
-    order = sort_keys([*window.partition, *window.order])
+    order = [*window.partition, *window.order]
     run_of = sorted_key([element.value for element in order], range(window.presorted))
     keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
-    types = [type_of(each.value) for each in order]
+    types = [each.value.type for each in order]
     partition_of, peers_of = equality_key(types[:width]), equality_key(types)
     calls = [_compile_call(node, columns, compile_) for node in window.calls]
 
@@ -96,15 +95,15 @@ def compile_window(window: Window, compile_: Compile) -> Producer:
     return produce
 
 
-def _compile_call(node: Scalar, columns: Sequence[str], compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Any]]]:
+def _compile_call(call: AggregateCall, columns: Sequence[str], compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Any]]]:
     """Compile a call with OVER to a function that gives its value for each row of a partition."""
-    call, kept = bare_call(node), filter_of(node)
-    overload, frames_of = overload_of(call), _compile_frames(frame_of(node) or WindowFrame(), compile_)
-    fold = None if overload.fold is None else overload.fold(list(map(type_of, arguments_of(call))), type_of(call))
+    assert call.over is not None, "as planned"
+    overload, frames_of = call.overload, _compile_frames(call.over.frame or WindowFrame(), compile_)
+    fold = None if overload.fold is None else overload.fold(list(map(type_of, call.arguments)), call.type)
     reducer = reducer_of(call, compile_)
     aggregate = reducer.of_frames if reducer is not None else None if fold is None else partial(_folded, fold)
-    arguments = projecting(arguments_of(call), columns, compile_)
-    condition = None if kept is None else projecting([kept], columns, compile_)
+    arguments = projecting(call.arguments, columns, compile_)
+    condition = None if call.condition is None else projecting([call.condition], columns, compile_)
 
     async def evaluate(part: Partition, run: Run) -> list[Any]:
         if run.meter.spend(1 + len(part.rows) // 4):

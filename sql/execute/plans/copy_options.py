@@ -15,7 +15,6 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.bind.bound import TESTED
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.domains import bind_test
 from dsdb.sql.bind.writes.target_table import Target, check_default
@@ -24,6 +23,7 @@ from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.errors import InvalidTextError, SqlError
 from dsdb.sql.execute.plans.loads import Load, Loading
 from dsdb.sql.execute.writes.column_casts import BatchConverter
+from dsdb.sql.ir.scalars import TESTED
 from dsdb.sql.parse.transfer.copy_format import DEFAULT_MARK, ValueOptions
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch

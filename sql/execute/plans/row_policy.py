@@ -1,13 +1,13 @@
 """The policies for INSERT, for the rows that COPY and imports write."""
 
-from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.from_clause import base_source
 from dsdb.sql.bind.queries.whole_query import query_state
-from dsdb.sql.bind.rewriting import with_queries
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.ir.rewriting import with_queries
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.tree.queries import plan_query
 from dsdb.sql.plan.tree.scalars import plan_scalar

@@ -13,20 +13,21 @@ from contextlib import suppress
 
 import pyarrow as pa
 
-from dsdb.sql.bind.bound import Scalar, cast_operand, column_of, type_of
-from dsdb.sql.bind.large_values import large_values_as_tables
-from dsdb.sql.bind.render import engine_output, render
-from dsdb.sql.bind.rewriting import column_names, is_effect, is_volatile, nodes_in, substitute_parameters
-from dsdb.sql.bind.scalars.evaluate import is_fixed, most_looked_up_branches
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError
+from dsdb.sql.duckdb.large_values import large_values_as_tables
+from dsdb.sql.duckdb.printer import engine_output, render
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.writes.column_casts import cast_unchanged
-from dsdb.sql.plan.operators import subplan_of
+from dsdb.sql.ir.evaluate import is_fixed, most_looked_up_branches
+from dsdb.sql.ir.properties import is_effect, is_volatile
+from dsdb.sql.ir.rewriting import column_names, nodes_in, substitute_parameters
+from dsdb.sql.ir.scalars import Cast, ColumnRef, Scalar
+from dsdb.sql.plan.operators import PlannedQuery, subplans_in
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
@@ -50,8 +51,9 @@ class ColumnValues:
         self._scalars, self._evaluator = scalars, evaluator
         self._positions = {column.name: position for position, column in enumerate(columns)}
         self._layouts = [layout_column(0, column.type) for column in columns]
-        self._bare = {at: self._positions[node.name] for at, node in enumerate(scalars) if column_of(node)}
-        self._cast = {at: operand for at, operand in enumerate(map(cast_operand, scalars)) if operand and column_of(operand)}
+        self._bare = {at: self._positions[node.name] for at, node in enumerate(scalars) if isinstance(node, ColumnRef)}
+        casts = {at: node.operands[0] for at, node in enumerate(scalars) if isinstance(node, Cast)}
+        self._cast = {at: operand for at, operand in casts.items() if isinstance(operand, ColumnRef)}
         self.may_read = not all(map(is_immediate, scalars))
         """Whether sub-queries or functions may read tables."""
         self._fixed = [at for at, node in enumerate(scalars) if is_immediate(node) and is_fixed(node)]
@@ -61,12 +63,12 @@ class ColumnValues:
 
     async def of(self, batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
         """Return an array for each scalar, in the Arrow form of its type.  Raises the errors of the expressions."""
-        types = [arrow_type(type_of(node)) for node in self._scalars]
+        types = [arrow_type(node.type) for node in self._scalars]
         if not batch.num_rows:
             return [pa.nulls(0, type_) for type_ in types]
         found = {at: batch.column(position) for at, position in self._bare.items()}
         for at, operand in self._cast.items():
-            array = cast_unchanged(batch.column(self._positions[operand.name]), type_of(operand), type_of(self._scalars[at]))
+            array = cast_unchanged(batch.column(self._positions[operand.name]), operand.type, self._scalars[at].type)
             found |= {} if array is None else {at: array}
         if self._fixed:
             firsts = pa.repeat(0, batch.num_rows)
@@ -80,7 +82,7 @@ class ColumnValues:
 
     def _operands(self, scalars: Sequence[Scalar]) -> list[str]:
         """Return the names of the columns that some scalars read."""
-        passed = [name for node in scalars for part in nodes_in(node) if (plan := subplan_of(part)) for name in plan.arguments.columns]
+        passed = [name for node in scalars for plan in subplans_in(node) for name in plan.arguments.columns]
         return sorted(column_names(scalars).union(passed).intersection(self._positions))
 
     async def _in_engine(self, chosen: Sequence[int], batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
@@ -88,7 +90,7 @@ class ColumnValues:
         # Counting the rows needs some column.
         names = self._operands(scalars) or list(self._positions)[:1]
         with large_values_as_tables() as large_values:
-            outputs = [engine_output(render(substitute_parameters(node, run.values)), type_of(node)) for node in scalars]
+            outputs = [engine_output(render(substitute_parameters(node, run.values)), node.type) for node in scalars]
         listed = ", ".join([f"{output} AS value_{number}" for number, output in enumerate(outputs)])
         inputs = {"given": pa.table([batch.column(self._positions[name]) for name in names], names=names), **large_values}
         if large_values:
@@ -101,7 +103,7 @@ class ColumnValues:
         scalars = [self._scalars[at] for at in chosen]
         step = self._steps[tuple(chosen)] = self._steps.get(tuple(chosen)) or await run_in_thread_if_heavy(self._step, chosen)
         read = {self._positions[name] for name in self._operands(scalars)}
-        layouts = [layout_column(0, type_of(node)) for node in scalars]
+        layouts = [layout_column(0, node.type) for node in scalars]
         pieces: list[list[pa.Array]] = []
         for part in slices(range(batch.num_rows), len(read) + len(chosen)):
             made = await step(list(datum_rows(self._layouts, batch.slice(part.start, len(part)), read)) or [()] * len(part), run)
@@ -134,4 +136,4 @@ def _is_pure(node: Scalar) -> bool:
     """
     if most_looked_up_branches(node) > ENGINE_BRANCHES_MAX:
         return False
-    return not any(is_effect(part) or is_volatile(part) or subplan_of(part) is not None for part in nodes_in(node))
+    return not any(is_effect(part) or is_volatile(part) or isinstance(part, PlannedQuery) for part in nodes_in(node))

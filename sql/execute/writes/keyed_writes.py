@@ -8,9 +8,7 @@ Not here: batches of runs of such a statement (`point_runs`).
 from collections.abc import Sequence
 from functools import partial
 
-from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.bind.writes.statement import plain_write
 from dsdb.sql.catalog.code.triggers import BEFORE
@@ -20,6 +18,8 @@ from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, 
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.ir.evaluate import compile_row, compile_scalar
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import pause, slices

@@ -16,8 +16,6 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import trio
 
-from dsdb.sql.bind.rewriting import is_volatile, nodes_in, with_columns
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.policies import INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.matching_rows import lock_ahead
@@ -26,6 +24,9 @@ from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import StatementWrites, Writing, writes_of
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.properties import is_volatile
+from dsdb.sql.ir.rewriting import nodes_in, with_columns
 from dsdb.sql.plan.operators import Mutate, Values
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.ports.transactions import StatementRetryError, Transaction

@@ -16,13 +16,13 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from dsdb.sql.bind.bound import Scalar
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import projecting
 from dsdb.sql.execute.writes.column_values import ColumnValues, evaluating
 from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row

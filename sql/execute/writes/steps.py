@@ -20,8 +20,6 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.bind.bound import Scalar
-from dsdb.sql.bind.scalars.inlining import column, row_maker
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action, Numbered, Write
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.bind.writes.target_table import RowRules, Rule, Target
@@ -37,6 +35,8 @@ from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, Rows, Scalars, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.ir.evaluators import column, row_maker
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.commands.sequences import draw_values, take_values

@@ -16,7 +16,6 @@ import msgspec
 import trio
 
 from dsdb.sql.bind.context.session import names_of
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.routines.configured_calls import configuration_in
 from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers, call_of_trigger
 from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, SEARCH_UPDATE, SUPPRESS_REDUNDANT_UPDATES, TRUNCATE, TriggerDescriptor
@@ -28,6 +27,7 @@ from dsdb.sql.execute.operators.engine_runs import table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, positions_of
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.functions.search.conversion import to_tsvector
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.plan.operators import Operator
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices

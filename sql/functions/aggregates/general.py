@@ -36,7 +36,7 @@ def _total(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> st
 
 
 _AVERAGE = decimals.engine_quotient("CAST(sum({d}{0}){c} AS VARCHAR)", "count({d}{0}){c}")
-"""This and `_total` are for integers and DECIMAL(p, s).  `dsdb.sql.bind.render` prints both for a plain DECIMAL."""
+"""This and `_total` are for integers and DECIMAL(p, s).  `dsdb.sql.duckdb.printer` prints both for a plain DECIMAL."""
 
 
 def _extreme(name: str) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:

@@ -2,7 +2,7 @@
 
     pg_get_indexdef(i.indexrelid)  ─▶  evaluate(indexrelid, number of the session)  ─▶  the session's `CatalogReader`
 
-Each call has the session's number as a further, last argument (`bind.bound.session_number`), because the engine calls from its own threads.
+Each call has the session's number as a further, last argument (`ir.scalars.session_number`), because the engine calls from its own threads.
 
 Invariants:
 - Only the connected node knows the session: on another node such a call is an error.

@@ -1,6 +1,6 @@
 """The overloads that stand for users' functions in bound trees: one for each volatility, for single values and for sets.
 
-The node of such a call has the function itself (`dsdb.sql.bind.bound.routine_of`).  The row executor awaits it, like a call with an effect.
+The node of such a call has the function itself (`dsdb.sql.ir.scalars.routine_of`).  The row executor awaits it, like a call with an effect.
 """
 
 from dsdb.sql.functions.registry import FunctionKind, Volatility, define
@@ -25,11 +25,11 @@ for _letter, _volatility in VOLATILITIES.items():
 
 define("VECTOR_ROUTINE(each...) -> each", strict=False)
 VECTOR_KEY = "VECTOR_ROUTINE(each...)"
-"""For functions of plpyarrow, which the engine can call too (`dsdb.sql.bind.bound.vector_function_of`)."""
+"""For functions of plpyarrow, which the engine can call too (`dsdb.sql.ir.scalars.Call.vector_function`)."""
 
 
 def reduction_key(volatility: str, *, is_aggregate: bool) -> str:
-    """Return the key of the overload for users' aggregates, or for other reductions (`dsdb.sql.bind.reductions`)."""
+    """Return the key of the overload for users' aggregates, or for other reductions (`dsdb.sql.ir.scalars.Reduction`)."""
     return f"{VOLATILITIES[volatility].name}_{'AGGREGATE' if is_aggregate else 'REDUCING'}_ROUTINE(each...)"
 
 

@@ -16,13 +16,28 @@ from decimal import Decimal
 from typing import Any, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, constant, disjuncts_of, has_value, type_of
-from dsdb.sql.bind.implication import MIRRORED
 from dsdb.sql.bind.scalars.database_order import before_ordering
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
+from dsdb.sql.ir.scalars import (
+    MIRRORED,
+    Cast,
+    ColumnRef,
+    Comparator,
+    Comparison,
+    Constant,
+    InList,
+    IsNull,
+    Not,
+    Or,
+    Parameter,
+    Scalar,
+    call_of,
+    comparator_of,
+    constant,
+    disjuncts_of,
+)
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column, searched_limits
 from dsdb.sql.text.pattern_letters import without_letters
 from dsdb.sql.types.key_forms import compare_alike, keeps_order
@@ -41,7 +56,7 @@ class Constraint(msgspec.Struct, frozen=True):
     """
 
     position: int
-    operands: Sequence[exp.Expr] = ()
+    operands: Sequence[Scalar] = ()
     values: tuple[Value, ...] = ()
     lower: Limit | None = None
     upper: Limit | None = None
@@ -52,7 +67,7 @@ class Items(msgspec.Struct, frozen=True):
     """The items of an array, as in `a = ANY ($1)`, among the values of a constraint."""
 
     array: Value
-    condition: exp.Expr
+    condition: Scalar
 
     def __call__(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> Datum:
         """Return the array."""
@@ -74,7 +89,7 @@ NULL_VALUE = fixed_value(None)
 """The NULL of IS NULL, which unlike the value of a parameter finds rows."""
 
 
-def constraint_of(condition: exp.Expr, table: TableDescriptor, columns: Mapping[str, int]) -> Constraint | None:
+def constraint_of(condition: Scalar, table: TableDescriptor, columns: Mapping[str, int]) -> Constraint | None:
     """Return the constraint that a bound condition implies; None if there is none.
 
     columns: the position in `table.columns` of each engine name that is a column of the table.
@@ -82,53 +97,54 @@ def constraint_of(condition: exp.Expr, table: TableDescriptor, columns: Mapping[
     return _Reader(table, columns).read(condition)
 
 
-def may_constrain(condition: exp.Expr) -> bool:
+def may_constrain(condition: Scalar) -> bool:
     """Tell whether a condition other than an OR has the form of a constraint, whatever its operands are."""
-    tested = condition.this if isinstance(condition, exp.Not) else condition
-    is_comparison = type(condition) in MIRRORED or isinstance(condition, exp.In)
-    return is_comparison or isinstance(tested, exp.Column | exp.Is) or call_of(condition) in ("=ANY(any,anyarray)", *_PREFIXES)
+    tested = condition.operands[0] if isinstance(condition, Not) else condition
+    is_comparison = comparator_of(condition) in MIRRORED or isinstance(condition, InList)
+    return is_comparison or isinstance(tested, ColumnRef | IsNull) or call_of(condition) in ("=ANY(any,anyarray)", *_PREFIXES)
 
 
 class _Reader(msgspec.Struct, frozen=True):
     table: TableDescriptor
     columns: Mapping[str, int]
 
-    def read(self, node: exp.Expr) -> Constraint | None:
-        if (class_ := type(node)) in MIRRORED:
-            return self._compared(node.this, class_, node.expression) or self._compared(node.expression, MIRRORED[class_], node.this)
+    def read(self, node: Scalar) -> Constraint | None:
         match node:
-            case exp.Column():
+            case Comparison() if node.operator in MIRRORED:
+                left, right = node.operands
+                return self._compared(left, node.operator, right) or self._compared(right, MIRRORED[node.operator], left)
+            case ColumnRef():
                 return self._among(node, [constant(True, BOOL)])
-            case exp.Not(this=exp.Column()):
-                return self._among(node.this, [constant(False, BOOL)])
-            case exp.In():
-                return self._among(node.this, node.expressions)
-            case exp.Is() if (position := self._position(node.this)) is not None:
+            case Not(operands=(ColumnRef() as flag,)):
+                return self._among(flag, [constant(False, BOOL)])
+            case InList():
+                return self._among(node.operands[0], node.operands[1:])
+            case IsNull() if (position := self._position(node.operands[0])) is not None:
                 return Constraint(position, values=(NULL_VALUE,))
-            case exp.Not(this=exp.Is()) if (position := self._nullable(node.this.this)) is not None:
+            case Not(operands=(IsNull() as test,)) if (position := self._nullable(test.operands[0])) is not None:
                 return Constraint(position)
-            case exp.Or():
+            case Or():
                 return self._either(disjuncts_of(node))
         key = call_of(node) or ""
         return self._among_items(node) if key == "=ANY(any,anyarray)" else self._beginning(node, key) if key in _PREFIXES else None
 
-    def _position(self, node: exp.Expr) -> int | None:
+    def _position(self, node: Scalar) -> int | None:
         """Return the position of the column that an operand is, through casts that keep value and order.
 
         It may have got the database's order.  The other operand has that too, and `_value` compares it with the order of the keys.
         """
         node = before_ordering(node)
-        while isinstance(node, exp.Cast) and keeps_order(type_of(node.this), type_of(node)):
-            node = node.this
-        return self.columns.get(node.name) if isinstance(node, exp.Column) else None
+        while isinstance(node, Cast) and keeps_order(node.operands[0].type, node.type):
+            node = node.operands[0]
+        return self.columns.get(node.name) if isinstance(node, ColumnRef) else None
 
-    def _nullable(self, node: exp.Expr) -> int | None:
+    def _nullable(self, node: Scalar) -> int | None:
         position = self._position(node)
         return position if position is not None and self.table.columns[position].nullable else None
 
-    def _value(self, node: exp.Expr, position: int, *, only_equality: bool) -> Value | None:
+    def _value(self, node: Scalar, position: int, *, only_equality: bool) -> Value | None:
         """Compile an operand to a value of a column; None if the column's keys do not compare as the operand does."""
-        column, type_ = self.table.columns[position].type, type_of(node)
+        column, type_ = self.table.columns[position].type, node.type
         if not is_value(node):
             return None
         if compare_alike(type_, column, only_equality=only_equality):
@@ -138,21 +154,21 @@ class _Reader(msgspec.Struct, frozen=True):
         integer: Any = compile_scalar(node, {})
         return lambda row, parameters: None if (found := integer(row, parameters)) is None else Decimal(found)
 
-    def _among(self, subject: exp.Expr, operands: Sequence[exp.Expr]) -> Constraint | None:
+    def _among(self, subject: Scalar, operands: Sequence[Scalar]) -> Constraint | None:
         if (position := self._position(subject)) is None:
             return None
         values = [value for each in operands if (value := self._value(each, position, only_equality=True)) is not None]
         return Constraint(position, operands, tuple(values)) if values and len(values) == len(operands) else None
 
-    def _among_items(self, node: exp.Expr) -> Constraint | None:
-        subject, array = arguments_of(node)
-        position, element = self._position(subject), type_of(array).element
+    def _among_items(self, node: Scalar) -> Constraint | None:
+        subject, array = node.operands
+        position, element = self._position(subject), array.type.element
         if position is None or element is None or not is_value(array):
             return None
         is_alike = compare_alike(element, self.table.columns[position].type, only_equality=True)
         return Constraint(position, [array], (Items(compile_scalar(array, {}), node),)) if is_alike else None
 
-    def _either(self, branches: Sequence[exp.Expr]) -> Constraint | None:
+    def _either(self, branches: Sequence[Scalar]) -> Constraint | None:
         found: list[Constraint] = []
         for branch in branches:
             if (each := self.read(branch)) is None or not each.values or (found and each.position != found[0].position):
@@ -161,27 +177,27 @@ class _Reader(msgspec.Struct, frozen=True):
         operands, values = [node for each in found for node in each.operands], [value for each in found for value in each.values]
         return Constraint(found[0].position, operands, tuple(values))
 
-    def _compared(self, subject: exp.Expr, class_: type[exp.Expr], operand: exp.Expr) -> Constraint | None:
-        if class_ is exp.EQ:
+    def _compared(self, subject: Scalar, operator: Comparator, operand: Scalar) -> Constraint | None:
+        if operator is Comparator.EQ:
             if (pinning := self._among(subject, [operand])) is not None:
                 return pinning
         elif (position := self._position(subject)) is not None and (value := self._value(operand, position, only_equality=False)):
-            is_inclusive = class_ in (exp.LTE, exp.GTE)
+            is_inclusive = operator in (Comparator.LE, Comparator.GE)
 
             def limit(parameters: Sequence[Datum]) -> Bound:
                 return Bound(value((), parameters), is_inclusive)
 
-            is_lower = class_ in (exp.GT, exp.GTE)
+            is_lower = operator in (Comparator.GT, Comparator.GE)
             return Constraint(position, [operand], lower=limit if is_lower else None, upper=None if is_lower else limit)
         column = monotonic_column(subject)
         if column is None or column.name not in self.columns or not is_value(operand):
             return None
-        lower, upper = searched_limits(subject, class_, operand, column)
+        lower, upper = searched_limits(subject, operator, operand, column)
         return Constraint(self.columns[column.name], [operand], lower=lower, upper=upper, is_exact=False)
 
-    def _beginning(self, node: exp.Expr, key: str) -> Constraint | None:
+    def _beginning(self, node: Scalar, key: str) -> Constraint | None:
         """Read a match with a pattern.  Keys must have the order of code points."""
-        subject, *operands = arguments_of(node)
+        subject, *operands = node.operands
         position = self._position(subject)
         if position is None or not all(map(is_value, operands)):
             return None
@@ -238,6 +254,6 @@ def _after(prefix: str) -> Bound | None:
     return Bound(stem[:-1] + ("\ue000" if stem[-1] == "\ud7ff" else chr(ord(stem[-1]) + 1)), False)
 
 
-def is_value(node: exp.Expr) -> bool:
+def is_value(node: Scalar) -> bool:
     """Return whether our evaluator can compute a scalar once for all rows."""
-    return has_value(node) or type(node) is exp.Parameter or is_fixed(node)
+    return isinstance(node, Constant | Parameter) or is_fixed(node)

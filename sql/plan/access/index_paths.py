@@ -20,14 +20,8 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import Scalar, column, conjuncts_of
-from dsdb.sql.bind.facts import PARAMETER
-from dsdb.sql.bind.implication import follows
-from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.rewriting import column_names, is_effect, rewritten, substitute_parameters
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.scalars.collations import in_locale
@@ -40,7 +34,10 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.parse.trees import copy_of, find_all, walk
+from dsdb.sql.ir.implication import follows
+from dsdb.sql.ir.properties import is_effect, is_same
+from dsdb.sql.ir.rewriting import column_names, find_nodes, nodes_in, rewritten, substitute_parameters
+from dsdb.sql.ir.scalars import ColumnRef, Parameter, Scalar, column, conjuncts_of
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.assumptions import Assumptions, is_variable
 from dsdb.sql.plan.rewrites.conditions import normal_form
@@ -65,7 +62,7 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
     access: KeyAccess
     columns: Mapping[str, int]
     row_key: tuple[int, ...]
-    expressions: tuple[tuple[Scalar, Scalar], ...]
+    expressions: tuple[tuple[Scalar, ColumnRef], ...]
     predicate: tuple[Scalar, ...]
     inputs: Mapping[str, ColumnDescriptor]
     conditions: tuple[tuple[Scalar, Scalar], ...]
@@ -156,7 +153,7 @@ def _follow_now(predicate: Sequence[Scalar], conjuncts: Sequence[Scalar], assump
     given = [each for each in conjuncts if is_variable(each) and column_names([each]) <= names and assumptions.may_evaluate(each)]
     if not given or not names <= column_names(conjuncts):
         return False
-    places = sorted({PARAMETER.of(node) - 1 for each in given for node in find_all(each, exp.Parameter)})
+    places = sorted({node.number - 1 for each in given for node in find_nodes(each, Parameter)})
     known: dict[tuple[Datum, ...], bool] = {}
 
     def follow(parameters: Sequence[Datum]) -> bool:
@@ -203,14 +200,14 @@ def _path(
 
 
 def _is_immediate(node: Scalar) -> bool:
-    return not any(map(is_effect, walk(node)))
+    return not any(map(is_effect, nodes_in(node)))
 
 
 def _with_columns(node: Scalar, expressions: Sequence[tuple[Scalar, Scalar]]) -> Scalar:
     """Return a bound condition with columns in place of expressions.  expressions: each with its column."""
 
     def replace(current: Scalar) -> Scalar | None:
-        return next((copy_of(found) for expression, found in expressions if is_same(expression, current)), None)
+        return next((found for expression, found in expressions if is_same(expression, current)), None)
 
     return rewritten(node, replace)
 

@@ -15,16 +15,15 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, type_of
-from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
-from dsdb.sql.parse.trees import walk
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.properties import is_same
+from dsdb.sql.ir.rewriting import find_nodes
+from dsdb.sql.ir.scalars import MIRRORED, And, Call, Cast, ColumnRef, Comparison, InList, Or, Scalar
 from dsdb.sql.plan.access.constraints import is_value
 from dsdb.sql.plan.access.index_paths import bound_index
 from dsdb.sql.table.index_table import index_table, is_inverted
@@ -36,8 +35,6 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import prefix_end
 
-_COMPARISONS: Mapping[type[exp.Expr], str] = {exp.EQ: "=", exp.LT: "<", exp.LTE: "<=", exp.GT: ">", exp.GTE: ">="}
-
 Finder: TypeAlias = Callable[[Sequence[Datum]], Need]
 """Parameters → the need of a condition, with the beginnings of keys in place of entries."""
 
@@ -46,13 +43,13 @@ class InvertedPath(msgspec.Struct, frozen=True, kw_only=True):
     """A search of inverted indexes.  conditions: those that it narrows the rows for."""
 
     indexes: tuple[IndexDescriptor, ...]
-    conditions: tuple[exp.Expr, ...]
+    conditions: tuple[Scalar, ...]
     need: Finder
 
     @property
     def is_slow_in_engine(self) -> bool:
         """Whether the engine calls Python for each row to test the conditions."""
-        engines = [OVERLOADS[key].engine for each in self.conditions for key in map(call_of, walk(each)) if key in OVERLOADS]
+        engines = [node.overload.engine for each in self.conditions for node in find_nodes(each, Call) if node.overload.key in OVERLOADS]
         return any(isinstance(engine, str) and UDF_CALLS.match(engine) for engine in engines)
 
 
@@ -62,18 +59,18 @@ class _IndexedValue(NamedTuple):
     descriptor: IndexDescriptor
     rows: TableRows
     place: int
-    value: str | exp.Expr
+    value: str | Scalar
     operator_class: InvertedClass
 
-    def is_operand(self, node: exp.Expr) -> bool:
+    def is_operand(self, node: Scalar) -> bool:
         """Tell whether an operand is this value, also through casts that change no datum."""
-        while not (isinstance(node, exp.Column) and node.name == self.value if isinstance(self.value, str) else is_same(self.value, node)):
-            if not isinstance(node, exp.Cast):
+        while not (isinstance(node, ColumnRef) and node.name == self.value if isinstance(self.value, str) else is_same(self.value, node)):
+            if not isinstance(node, Cast):
                 return False
-            source, target = type_of(node.this), type_of(node)
+            source, target = node.operands[0].type, node.type
             if not keeps_order(source.element or source, target.element or target) or source.is_array != target.is_array:
                 return False
-            node = node.this
+            node = node.operands[0]
         return True
 
     def located(self, need: Need) -> Need:
@@ -86,13 +83,13 @@ class _IndexedValue(NamedTuple):
 
 
 def inverted_path(
-    table: TableDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None
+    table: TableDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
 ) -> InvertedPath | None:
     """Return the search for bound conditions; None if no inverted index serves any.  Arguments as of `index_paths`."""
     values: list[_IndexedValue] = []
     for index in filter(is_inverted, table.indexes):
         if (bound := bound_index(table, index, conjuncts, positions, names)) is not None:
-            known: dict[int, str | exp.Expr] = {table.columns[position].column_id: name for name, position in positions.items()}
+            known: dict[int, str | Scalar] = {table.columns[position].column_id: name for name, position in positions.items()}
             known |= {found.column_id: key for found, key in zip(index.expressions, bound.keys)}
             rows = rows_of(index_table(table, index))
             values += [
@@ -120,28 +117,29 @@ def _joined(join: Callable[[list[Need]], Need], parts: Sequence[_Search]) -> _Se
     return _Search(tuple(indexes.values()), lambda parameters: join([find(parameters) for find in finders]))
 
 
-def _search(condition: exp.Expr, values: Sequence[_IndexedValue]) -> _Search | None:
-    if isinstance(condition, exp.And | exp.Or):
-        parts = [_search(side, values) for side in (condition.this, condition.expression)]
-    elif isinstance(condition, exp.In) and condition.expressions:
-        parts = [_of_operator("=", [condition.this, item], values) for item in condition.expressions]
-    elif (key := call_of(condition)) in OVERLOADS:
-        return _of_operator(OVERLOADS[key].name, arguments_of(condition), values)
+def _search(condition: Scalar, values: Sequence[_IndexedValue]) -> _Search | None:
+    if isinstance(condition, And | Or):
+        parts = [_search(side, values) for side in condition.operands]
+    elif isinstance(condition, InList):
+        parts = [_of_operator("=", [condition.operands[0], item], values) for item in condition.operands[1:]]
+    elif isinstance(condition, Call) and condition.overload.key in OVERLOADS:
+        return _of_operator(condition.name, condition.arguments, values)
+    elif isinstance(condition, Comparison) and condition.operator in MIRRORED:
+        return _of_operator(condition.operator.value, condition.operands, values)
     else:
-        name = _COMPARISONS.get(type(condition))
-        return None if name is None else _of_operator(name, [condition.this, condition.expression], values)
+        return None
     found = [part for part in parts if part is not None]
-    if isinstance(condition, exp.And):
+    if isinstance(condition, And):
         return _joined(all_of, found) if found else None
     return _joined(any_of, found) if len(found) == len(parts) else None
 
 
-def _of_operator(name: str, operands: Sequence[exp.Expr], values: Sequence[_IndexedValue]) -> _Search | None:
+def _of_operator(name: str, operands: Sequence[Scalar], values: Sequence[_IndexedValue]) -> _Search | None:
     for place, operand in enumerate(operands):
         others = [*operands[:place], *operands[place + 1 :]]
         if not all(map(is_value, others)):
             continue
-        if name in _COMPARISONS.values() and not compare_alike(type_of(operand), type_of(others[0])):
+        if name in MIRRORED and not compare_alike(operand.type, others[0].type):
             continue
         for value in values:
             if (name, place) in value.operator_class.searches and value.is_operand(operand):
@@ -149,7 +147,7 @@ def _of_operator(name: str, operands: Sequence[exp.Expr], values: Sequence[_Inde
     return None
 
 
-def _finder(value: _IndexedValue, search: Callable[..., Need], operands: Sequence[exp.Expr]) -> Finder:
+def _finder(value: _IndexedValue, search: Callable[..., Need], operands: Sequence[Scalar]) -> Finder:
     compiled = [compile_scalar(operand, {}) for operand in operands]
 
     def find(parameters: Sequence[Datum]) -> Need:

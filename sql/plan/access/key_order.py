@@ -8,12 +8,9 @@ key (a, b, c)     a = 1 ORDER BY b DESC, c DESC         read backwards
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column_of, type_of
-from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.bind.scalars.database_order import before_ordering
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
+from dsdb.sql.ir.scalars import SortKey, column_of
 from dsdb.sql.plan.access.constraints import NULL_VALUE
 from dsdb.sql.plan.access.spans import KeyAccess, is_one_value
 from dsdb.sql.table.table_rows import rows_of
@@ -27,7 +24,7 @@ class KeyOrder(NamedTuple):
     merged: int = 0
 
 
-def key_order(order: Sequence[exp.Expr], positions: Mapping[str, int], access: KeyAccess) -> KeyOrder | None:
+def key_order(order: Sequence[SortKey], positions: Mapping[str, int], access: KeyAccess) -> KeyOrder | None:
     """Return how spans give an ORDER BY of one table; None if they do not.
 
     order: its elements, without names of outputs; positions: of the table's columns, by engine name.
@@ -42,26 +39,26 @@ def key_order(order: Sequence[exp.Expr], positions: Mapping[str, int], access: K
     return None
 
 
-def key_direction(order: Sequence[exp.Expr], positions: Mapping[str, int], access: KeyAccess) -> bool | None:
+def key_direction(order: Sequence[SortKey], positions: Mapping[str, int], access: KeyAccess) -> bool | None:
     """Return whether an ORDER BY wants the highest key of a single span first; None if the engine cannot take its order from the keys."""
     is_plain = not access.branches and all(map(is_one_value, access.equal))
-    found = key_order(order, positions, access) if is_plain and all(type_of(each.this).definition.is_key_order for each in order) else None
+    found = key_order(order, positions, access) if is_plain and all(each.value.type.definition.is_key_order for each in order) else None
     return None if found is None else found.is_backwards
 
 
-def _direction(order: Sequence[exp.Expr], positions: Mapping[str, int], access: KeyAccess, merged: int, pinned: int) -> bool | None:
+def _direction(order: Sequence[SortKey], positions: Mapping[str, int], access: KeyAccess, merged: int, pinned: int) -> bool | None:
     table, key = access.table, rows_of(access.table).key_positions
     same = {key[place] for place, values in enumerate(access.equal[:pinned]) if is_one_value(values)}
     # Rows with a NULL in a unique key may have the same one, and follow each other by the suffix.
     parts = list(enumerate([*table.primary.columns, *table.primary.null_suffix]))[merged:]
     left = [(place, part) for place, part in parts if place >= len(key) or key[place] not in same]
     directions: set[bool] = set()
-    for value, is_descending, nulls_first in sort_keys(order):
+    for value, is_descending, nulls_first in order:
         position = positions.get(column_of(before_ordering(value)) or "")
         if position is None:
             return None
         column = table.columns[position]
-        if not compare_alike(type_of(value), column.type):
+        if not compare_alike(value.type, column.type):
             return None
         if position in same or not (left or merged):
             # The column is the same in all rows, or follows a whole key.

@@ -11,13 +11,11 @@ Invariants:
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import arguments_of, call_of, column_for, constant_of, has_value, mark, type_of
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.trees import copy_of, walk
-from dsdb.sql.types.sql_type import BOOL, SqlType
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.scalars import Cast, ColumnRef, Comparator, Constant, Scalar, call_of, column_for, comparison, constant_of
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.time_zone import time_zone
 from dsdb.storage.datum import DAY_MICROSECONDS, INT64_MAX, Datum, Kind
 from dsdb.storage.encoding.key_codec import Bound
@@ -29,12 +27,12 @@ _DAYS = (-700_000, 2_900_000)
 """The search stays within about the years 50 to 9900."""
 _MOMENTS = (_DAYS[0] * DAY_MICROSECONDS, _DAYS[1] * DAY_MICROSECONDS)
 _DOMAINS = {Kind.INT: (-INT64_MAX, INT64_MAX), Kind.DATE: _DAYS, Kind.TIMESTAMP: _MOMENTS}
-_FIRST_OF: dict[type[exp.Expr], tuple[type[exp.Expr] | None, type[exp.Expr] | None]] = {
-    exp.EQ: (exp.GTE, exp.GT),
-    exp.GTE: (exp.GTE, None),
-    exp.GT: (exp.GT, None),
-    exp.LTE: (None, exp.GT),
-    exp.LT: (None, exp.GTE),
+_FIRST_OF: dict[Comparator, tuple[Comparator | None, Comparator | None]] = {
+    Comparator.EQ: (Comparator.GE, Comparator.GT),
+    Comparator.GE: (Comparator.GE, None),
+    Comparator.GT: (Comparator.GT, None),
+    Comparator.LE: (None, Comparator.GT),
+    Comparator.LT: (None, Comparator.GE),
 }
 """For a comparison, those whose first values are its lower and its upper bound."""
 _TIMES = (Kind.DATE, Kind.TIMESTAMP)
@@ -42,41 +40,41 @@ _IN_ZONE = ("timezone(text,timestamp)", "timezone(text,timestamptz)")
 _TRUNCATING = ("date_trunc(text,timestamp)", "date_trunc(text,timestamptz)")
 
 
-def monotonic_column(node: exp.Expr) -> exp.Expr | None:
+def monotonic_column(node: Scalar) -> ColumnRef | None:
     """Return the column of a scalar that never decreases with it, except when the clocks of one zone change; None for others."""
     may_truncate, may_convert = True, True
-    while not isinstance(node, exp.Column):
+    while not isinstance(node, ColumnRef):
         key = call_of(node)
-        if isinstance(node, exp.Cast) and _is_monotonic(type_of(node.this), type_of(node)):
-            node = node.this
-        elif ((key in _IN_ZONE and may_convert) or (key in _TRUNCATING and may_truncate)) and has_value(arguments_of(node)[0]):
+        if isinstance(node, Cast) and _is_monotonic(node.operands[0].type, node.type):
+            node = node.operands[0]
+        elif ((key in _IN_ZONE and may_convert) or (key in _TRUNCATING and may_truncate)) and isinstance(node.operands[0], Constant):
             may_truncate = may_convert = may_convert and key not in _IN_ZONE
-            node = arguments_of(node)[1]
+            node = node.operands[1]
         else:
             return None
-    return node if type_of(node).is_integer or type_of(node).kind in _TIMES else None
+    return node if node.type.is_integer or node.type.kind in _TIMES else None
 
 
 def _is_monotonic(source: SqlType, target: SqlType) -> bool:
     return (source.kind in _TIMES and target.kind in _TIMES) or (source.is_integer and target.is_numeric)
 
 
-def searched_limits(subject: exp.Expr, class_: type[exp.Expr], operand: exp.Expr, column: exp.Expr) -> tuple[Limit | None, Limit | None]:
+def searched_limits(subject: Scalar, operator: Comparator, operand: Scalar, column: ColumnRef) -> tuple[Limit | None, Limit | None]:
     """Return the lower and the upper limit of the `monotonic_column` of a subject that is compared with a value."""
-    lower, upper = _FIRST_OF[class_]
+    lower, upper = _FIRST_OF[operator]
     return (
         None if lower is None else _limit(subject, lower, operand, column, is_lower=True),
         None if upper is None else _limit(subject, upper, operand, column, is_lower=False),
     )
 
 
-def _limit(subject: exp.Expr, class_: type[exp.Expr], operand: exp.Expr, column: exp.Expr, *, is_lower: bool) -> Limit:
+def _limit(subject: Scalar, operator: Comparator, operand: Scalar, column: ColumnRef, *, is_lower: bool) -> Limit:
     """Return the limit at the first value for which a comparison holds."""
-    comparison = mark(class_(this=copy_of(subject), expression=column_for("operand", operand)), BOOL)
-    test, value_of = compile_scalar(comparison, {column.name: 0, "operand": 1}), compile_scalar(operand, {})
-    zone: Any = next((constant_of(arguments_of(each)[0]) for each in walk(subject) if call_of(each) in _IN_ZONE), None)
-    (least, most), unit = _DOMAINS[type_of(column).kind], _unit(type_of(column))
-    operand_unit = _unit(type_of(operand))
+    compared = comparison(operator, subject, column_for("operand", operand))
+    test, value_of = compile_scalar(compared, {column.name: 0, "operand": 1}), compile_scalar(operand, {})
+    zone: Any = next((constant_of(each.operands[0]) for each in own_nodes(subject) if call_of(each) in _IN_ZONE), None)
+    (least, most), unit = _DOMAINS[column.type.kind], _unit(column.type)
+    operand_unit = _unit(operand.type)
 
     def limit(parameters: Sequence[Datum]) -> Bound | None:
         if (value := value_of((), parameters)) is None:

@@ -10,17 +10,14 @@ Invariants:
 from collections.abc import Callable, Collection, Sequence
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, type_of
-from dsdb.sql.bind.call_clauses import SortKey, sort_keys
-from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names, is_volatile
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.catalog.options.operator_classes import key_types
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors, metric_of
-from dsdb.sql.parse.trees import copy_of, walk
+from dsdb.sql.ir.properties import is_same, is_volatile
+from dsdb.sql.ir.rewriting import column_names, nodes_in
+from dsdb.sql.ir.scalars import Cast, ColumnRef, Scalar, SortKey, call_of
 from dsdb.sql.plan.access.index_paths import bound_index
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.storage.columnar.nearest.request import Metric
@@ -37,45 +34,45 @@ class NearestOrder(msgspec.Struct, frozen=True, kw_only=True):
     metric: Metric
     position: int
     dimensions: int
-    query: exp.Expr
-    distance: exp.Expr
+    query: Scalar
+    distance: Scalar
     is_correlated: bool
 
 
-class _Approximate(exp.Ordered):
+class _Approximate(SortKey):
     """An element of ORDER BY that a vector index may give."""
 
 
-def as_approximate(element: exp.Expr) -> exp.Expr:
+def as_approximate(element: SortKey) -> SortKey:
     """Allow a vector index to give an element of ORDER BY."""
-    return _Approximate(**copy_of(element).args)
+    return _Approximate(*element)
 
 
 def nearest_order(
     source: BaseSource,
-    order: Sequence[exp.Expr],
-    conditions: Sequence[exp.Expr],
+    order: Sequence[SortKey],
+    conditions: Sequence[Scalar],
     outer: Collection[str],
-    plan: Callable[[exp.Expr], exp.Expr],
+    plan: Callable[[Scalar], Scalar],
 ) -> NearestOrder | None:
     """Find the index for an order of a table's rows that satisfy some conditions.
 
     outer: the columns of outer plans.  plan: plans a scalar.
     """
-    if len(order) != 1 or not isinstance(order[0], _Approximate) or sort_keys(order) != [SortKey(order[0].this)]:
+    if len(order) != 1 or not isinstance(order[0], _Approximate) or order[0].is_descending or order[0].nulls_first:
         return None
-    distance, table = order[0].this.unnest(), source.table
+    distance, table = order[0].value, source.table
     operator = (call_of(distance) or "").partition("(")[0]
     for index in table.indexes:
         if not finds_nearest(index) or metric_of(index).value != operator:
             continue
         bound = bound_index(table, index, conditions, source.positions, source.names)
-        for indexed, query in () if bound is None else (arguments_of(distance), arguments_of(distance)[::-1]):
+        for indexed, query in () if bound is None else (distance.operands, distance.operands[::-1]):
             position, names = _position(indexed, source), column_names([query])
-            if bound is None or position is None or not names.isdisjoint(source.positions) or any(map(is_volatile, walk(query))):
+            if bound is None or position is None or not names.isdisjoint(source.positions) or any(map(is_volatile, nodes_in(query))):
                 continue
-            is_column = isinstance(indexed, exp.Column) and table.columns[position].column_id == index.columns[0].column_id
-            if (is_same(bound.keys[0], indexed) if bound.keys else is_column) and vector_type(type_of(query)):
+            is_column = isinstance(indexed, ColumnRef) and table.columns[position].column_id == index.columns[0].column_id
+            if (is_same(bound.keys[0], indexed) if bound.keys else is_column) and vector_type(query.type):
                 return NearestOrder(
                     index=index,
                     metric=metric_of(index),
@@ -88,9 +85,9 @@ def nearest_order(
     return None
 
 
-def _position(node: exp.Expr, source: BaseSource) -> int | None:
+def _position(node: Scalar, source: BaseSource) -> int | None:
     """Return the position of the column that an operand is, or casts; None for other operands."""
-    while isinstance(node, exp.Cast):
-        node = node.this
-    position = source.positions.get(node.name) if isinstance(node, exp.Column) else None
+    while isinstance(node, Cast):
+        node = node.operands[0]
+    position = source.positions.get(node.name) if isinstance(node, ColumnRef) else None
     return position if position is not None and holds_vectors(source.table.columns[position].type) else None

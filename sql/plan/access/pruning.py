@@ -10,19 +10,29 @@ Invariants:
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import balanced, column, column_of, conjuncts_of, disjuncts_of, mark, null_test, type_of
-from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import rewritten
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.properties import is_same
+from dsdb.sql.ir.rewriting import rewritten
+from dsdb.sql.ir.scalars import (
+    ColumnRef,
+    Comparator,
+    Or,
+    Scalar,
+    column,
+    column_of,
+    comparator_of,
+    comparison,
+    conjuncts_of,
+    connected,
+    disjuncts_of,
+    null_test,
+)
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, constraint_of, values_for
 from dsdb.sql.plan.access.spans import is_one_value
 from dsdb.sql.table.partitions.levels import Limits
-from dsdb.sql.types.sql_type import BOOL
 from dsdb.storage.datum import Datum
 
 BRANCHES_MAX = 64
@@ -32,26 +42,26 @@ BRANCHES_MAX = 64
 class Pruning:
     """The conditions on a partitioned table.  conditions: without awaited calls; outer columns are parameters in them."""
 
-    def __init__(self, source: BaseSource, conditions: Sequence[exp.Expr]) -> None:
+    def __init__(self, source: BaseSource, conditions: Sequence[Scalar]) -> None:
         assert source.tree is not None, source.table.name
         self.tree = tree = source.tree
         # Constraints are on columns, so each operand becomes one.
         columns = [ColumnDescriptor(column_id=at, name=str(at), type=each.type) for at, each in enumerate(tree.operands)]
         table, places = msgspec.structs.replace(tree.table, columns=tuple(columns)), {f"operand {at}": at for at in range(len(columns))}
 
-        def as_operand(node: exp.Expr) -> exp.Expr | None:
+        def as_operand(node: Scalar) -> Scalar | None:
             for name, operand in zip(places, source.operands):
                 if type(node) is type(operand) and (
-                    node.name == operand.name if column_of(node) else is_same(node, operand, may_miss=True)
+                    node.name == column_of(operand) if isinstance(node, ColumnRef) else is_same(node, operand, may_miss=True)
                 ):
-                    return column(name, type_of(operand), nullable=True)
+                    return column(name, operand.type, nullable=True)
             return None
 
         self._constraints: dict[int, Constraint] = {}
         """By the place of an operand: the one that gives it values."""
         self._intervals: list[Constraint] = []
         self._alternatives: list[list[Pruning]] = []
-        self.conditions: list[exp.Expr] = []
+        self.conditions: list[Scalar] = []
         """Those that it uses."""
         for condition in conditions:
             found = constraint_of(_with_null(rewritten(condition, as_operand)), table, places)
@@ -101,9 +111,9 @@ def _rank(constraint: Constraint) -> tuple[bool, int]:
     return not is_one_value(constraint.values), len(constraint.values)
 
 
-def _with_null(condition: exp.Expr) -> exp.Expr:
+def _with_null(condition: Scalar) -> Scalar:
     """Return a condition that IS NOT DISTINCT FROM implies, and that has a constraint; any other as it is."""
-    if not isinstance(condition, exp.NullSafeEQ):
+    if comparator_of(condition) is not Comparator.NOT_DISTINCT:
         return condition
-    equal = mark(exp.EQ(this=copy_of(condition.this), expression=copy_of(condition.expression)), BOOL)
-    return balanced(exp.Or, [equal, null_test(copy_of(condition.this))])
+    left, right = condition.operands
+    return connected(Or, [comparison(Comparator.EQ, left, right), null_test(left)])

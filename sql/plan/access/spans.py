@@ -21,19 +21,17 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjuncts_of, disjuncts_of, mark
-from dsdb.sql.bind.rewriting import column_names
-from dsdb.sql.bind.scalars.inlining import row_maker
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.evaluators import row_maker
+from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.ir.scalars import Comparator, Comparison, InList, Or, Scalar, comparison, conjuncts_of, disjuncts_of
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, Value, constraint_of, fixed_value, values_for
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column
 from dsdb.sql.ports.stages import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
-from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import Bound
 from dsdb.storage.errors import ValueRangeError
@@ -58,8 +56,8 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
     equal: tuple[tuple[Value, ...], ...]
     lower: tuple[Limit, ...]
     upper: tuple[Limit, ...]
-    taken: tuple[exp.Expr, ...]
-    residual: tuple[exp.Expr, ...]
+    taken: tuple[Scalar, ...]
+    residual: tuple[Scalar, ...]
     bounding: tuple[Constraint, ...]
     is_bounded: bool
     """Whether the next key column is constrained, if only by IS NOT NULL."""
@@ -118,7 +116,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
             self, equal=equal, skipped=None, branches=tuple([each.with_skipped(values) for each in self.branches])
         )
 
-    def between(self, least: Datum, most: Datum, condition: exp.Expr) -> "KeyAccess":
+    def between(self, least: Datum, most: Datum, condition: Scalar) -> "KeyAccess":
         """Bound the last pinned column instead of pinning it.  condition: the one that pinned it, which then remains."""
         lower, upper = (lambda _: Bound(least, True),), (lambda _: Bound(most, True),)
         residual = (*self.residual, condition)
@@ -273,11 +271,11 @@ def _boundable(value: Datum, column_type: SqlType) -> Any:
 
 
 class _Conjunct(NamedTuple):
-    node: exp.Expr
+    node: Scalar
     constraint: Constraint | None
 
 
-def key_access(table: TableDescriptor, conjuncts: Sequence[exp.Expr], columns: Mapping[str, int]) -> KeyAccess:
+def key_access(table: TableDescriptor, conjuncts: Sequence[Scalar], columns: Mapping[str, int]) -> KeyAccess:
     """Find how bound conjuncts pin or bound a prefix of the primary key.
 
     columns: the position in `table.columns` of each engine name in the conjuncts that is a column of the table.
@@ -298,7 +296,7 @@ def skipping_access(access: KeyAccess, columns: Mapping[str, int]) -> KeyAccess 
     return found if found.rank[1:] > (pinned + 1, 0) else None
 
 
-def _read(conjuncts: Sequence[exp.Expr], table: TableDescriptor, columns: Mapping[str, int]) -> list[_Conjunct]:
+def _read(conjuncts: Sequence[Scalar], table: TableDescriptor, columns: Mapping[str, int]) -> list[_Conjunct]:
     return [_Conjunct(node, constraint_of(node, table, columns)) for node in conjuncts]
 
 
@@ -327,7 +325,7 @@ def _access(
 
 
 def _with_branches(
-    plain: KeyAccess, node: exp.Expr, branches: Sequence[KeyAccess], *, is_exact: bool, conjuncts: Sequence[exp.Expr]
+    plain: KeyAccess, node: Scalar, branches: Sequence[KeyAccess], *, is_exact: bool, conjuncts: Sequence[Scalar]
 ) -> KeyAccess:
     taken = [each for each in conjuncts if each is node or all(_among([each], branch.taken) for branch in branches)]
     decided = [each for each in taken if (is_exact if each is node else not any(_among([each], branch.residual) for branch in branches))]
@@ -339,17 +337,17 @@ def _with_branches(
     )
 
 
-def _among(nodes: Sequence[exp.Expr], others: Sequence[exp.Expr]) -> bool:
+def _among(nodes: Sequence[Scalar], others: Sequence[Scalar]) -> bool:
     return any(node is other for node in nodes for other in others)
 
 
-def _alternatives(node: exp.Expr) -> Sequence[Sequence[exp.Expr]]:
+def _alternatives(node: Scalar) -> Sequence[Sequence[Scalar]]:
     """Return the conjuncts of each branch of an OR; none for other conditions.  `a <> 1` is `a < 1 OR a > 1`."""
-    if isinstance(node, exp.NEQ):
-        return [[mark(class_(this=copy_of(node.this), expression=copy_of(node.expression)), BOOL)] for class_ in (exp.LT, exp.GT)]
-    if isinstance(node, exp.In) and len(node.expressions) <= _SEARCHES_MAX and monotonic_column(node.this) is not None:
-        return [[mark(exp.EQ(this=copy_of(node.this), expression=copy_of(each)), BOOL)] for each in node.expressions]
-    return list(map(conjuncts_of, disjuncts_of(node))) if isinstance(node, exp.Or) else ()
+    if isinstance(node, Comparison) and node.operator is Comparator.NE:
+        return [[comparison(operator, *node.operands)] for operator in (Comparator.LT, Comparator.GT)]
+    if isinstance(node, InList) and len(node.operands) - 1 <= _SEARCHES_MAX and monotonic_column(node.operands[0]) is not None:
+        return [[comparison(Comparator.EQ, node.operands[0], each)] for each in node.operands[1:]]
+    return list(map(conjuncts_of, disjuncts_of(node))) if isinstance(node, Or) else ()
 
 
 def _count(values: Sequence[Value]) -> int:

@@ -14,12 +14,10 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import arguments_of, call_of, conjuncts_of, disjuncts_of, type_of
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.casts import cast_function, comparison_key
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.scalars import Cast, ColumnRef, Comparator, InList, Or, Scalar, call_of, comparator_of, conjuncts_of, disjuncts_of
 from dsdb.sql.plan.access.constraints import is_value
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -44,14 +42,14 @@ class Key(NamedTuple):
     """The column at a position has the value of an operand."""
 
     position: int
-    operand: exp.Expr
+    operand: Scalar
     form: Form = Form.VALUE
 
 
 class Lookup(NamedTuple):
     """The keys of a condition."""
 
-    condition: exp.Expr
+    condition: Scalar
     keys: tuple[Key, ...]
     is_exact: bool
 
@@ -81,35 +79,35 @@ class Lookup(NamedTuple):
         return pairs
 
 
-def lookup_of(condition: exp.Expr, columns: Mapping[str, int], rank: Callable[[Lookup], float]) -> Lookup | None:
+def lookup_of(condition: Scalar, columns: Mapping[str, int], rank: Callable[[Lookup], float]) -> Lookup | None:
     """Return the keys of a planned condition; None if it has none.  rank: of several lookups that would do, the least is taken."""
-    if isinstance(condition, exp.Or):
+    if isinstance(condition, Or):
         keys: list[Key] = []
         for branch in disjuncts_of(condition):
             if not (found := [each for part in conjuncts_of(branch) if (each := lookup_of(part, columns, rank)) is not None]):
                 return None
             keys += min(found, key=rank).keys
         return Lookup(condition, tuple(keys), is_exact=False)
-    if isinstance(condition, exp.EQ):
-        left, right = condition.this, condition.expression
+    if comparator_of(condition) is Comparator.EQ:
+        left, right = condition.operands
         return _among(condition, left, [right], columns) or _among(condition, right, [left], columns)
-    if isinstance(condition, exp.In):
-        return _among(condition, condition.this, condition.expressions, columns)
+    if isinstance(condition, InList):
+        return _among(condition, condition.operands[0], condition.operands[1:], columns)
     if (form := _CALLS.get(call_of(condition) or "")) is None:
         return None
-    subject, operand = arguments_of(condition)
+    subject, operand = condition.operands
     return _among(condition, subject, [operand], columns, form)
 
 
 def _among(
-    condition: exp.Expr, subject: exp.Expr, operands: Sequence[exp.Expr], columns: Mapping[str, int], form: Form = Form.VALUE
+    condition: Scalar, subject: Scalar, operands: Sequence[Scalar], columns: Mapping[str, int], form: Form = Form.VALUE
 ) -> Lookup | None:
     column = subject
-    while isinstance(column, exp.Cast) and cast_function(type_of(column.this), type_of(column)) is None:
-        column = column.this
-    if not isinstance(column, exp.Column) or column.name not in columns or not all(map(is_value, operands)):
+    while isinstance(column, Cast) and cast_function(column.operands[0].type, column.type) is None:
+        column = column.operands[0]
+    if not isinstance(column, ColumnRef) or column.name not in columns or not all(map(is_value, operands)):
         return None
-    types = [type_of(subject), *[type_of(each).element if form is Form.ARRAY else type_of(each) for each in operands]]
+    types = [subject.type, *[each.type.element if form is Form.ARRAY else each.type for each in operands]]
     if not all(map(_compares_directly, types)):
         return None
     return Lookup(condition, tuple([Key(columns[column.name], each, form) for each in operands]), form in (Form.VALUE, Form.ARRAY))

@@ -13,10 +13,11 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import Block, Derived, Join, JoinSide, Query, Select, TableInput, group_keys
-from dsdb.sql.bind.rewriting import column_names, find_relations, has_query, has_window, relations_in
+from dsdb.sql.ir.properties import is_grouped, window_calls
+from dsdb.sql.ir.relational import Block, Derived, Join, JoinSide, Query, Select, TableInput, group_keys
+from dsdb.sql.ir.rewriting import column_names, find_relations, has_query, relations_in
+from dsdb.sql.ir.scalars import sorted_values
 
 
 class BlockRows(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,7 +39,7 @@ def block_rows(block: Select, by_name: Mapping[str, BaseSource]) -> BlockRows | 
         return None
     sources = {name: by_name[name] for name in found}
     columns = computed.union(*(source.positions for source in sources.values()))
-    if not column_names([block.only_rows(()), *group_keys(block.group), *block.order]) <= columns.union(block.columns):
+    if not column_names([block.only_rows(()), *group_keys(block.group), *sorted_values(block.order)]) <= columns.union(block.columns):
         return None
     divisible = frozenset(name for name, is_kept in found.items() if is_kept)
     return BlockRows(sources=sources, divisible=divisible, columns=frozenset(columns))
@@ -64,7 +65,7 @@ def _is_row_by_row(inner: Block) -> bool:
     """Return whether a block in FROM only joins, filters and computes; the binder makes one for expressions in GROUP BY."""
     if isinstance(inner, Select) and (not inner.is_plain or is_grouped(inner)):
         return False
-    return not inner.sub_queries and not has_window(inner.values)
+    return not inner.sub_queries and not window_calls(*inner.values)
 
 
 def read_once(tree: Query, sources: Sequence[BaseSource]) -> dict[str, BaseSource]:

@@ -16,78 +16,80 @@ Invariants:
 
 from collections.abc import Iterator, Sequence
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, is_constant, mark
-from dsdb.sql.bind.call_clauses import frame_of, partition_of, sort_keys_of
-from dsdb.sql.bind.facts import PARAMETER
-from dsdb.sql.bind.relational import CommonTable, CteReference, Derived, Item, Query, Select
-from dsdb.sql.bind.rewriting import find_relations, has_query, has_window, with_columns, written_order
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.types.sql_type import BIGINT, BOOL
+from dsdb.sql.ir.properties import is_window_call, window_calls
+from dsdb.sql.ir.relational import CommonTable, CteReference, Derived, Item, Query, Select
+from dsdb.sql.ir.rewriting import find_relations, has_query, with_columns, written_order
+from dsdb.sql.ir.scalars import (
+    MIRRORED,
+    AggregateCall,
+    ColumnRef,
+    Comparator,
+    Comparison,
+    Over,
+    Parameter,
+    Scalar,
+    as_aggregate,
+    comparison,
+    conjuncts_of,
+    constant,
+    is_constant,
+)
+from dsdb.sql.types.sql_type import BIGINT
 
 _RANKS = frozenset({"row_number", "rank", "dense_rank"})
-_TURNED = {exp.GT: exp.LT, exp.GTE: exp.LTE, exp.EQ: exp.EQ}
+_TURNED = {Comparator.GT: Comparator.LT, Comparator.GE: Comparator.LE, Comparator.EQ: Comparator.EQ}
 """`2 > c6` is `c6 < 2`."""
-_KEPT = {exp.LT: exp.LT, exp.LTE: exp.LTE, exp.EQ: exp.LTE}
+_KEPT = {Comparator.LT: Comparator.LT, Comparator.LE: Comparator.LE, Comparator.EQ: Comparator.LE}
 """The comparison for a part, by that for the whole table: a row's rank in its part may be lower."""
 
 
-def first_rows(block: Select, tree: Query) -> exp.Expr | None:
+def first_rows(block: Select, tree: Query) -> Scalar | None:
     """Return the condition on a window function by which a leaf keeps rows of a block without joins or aggregates; None: it keeps all."""
     if (block.counts and not block.is_distinct) or has_query(*block.results):
         return None
     return _first_of_each(block) if block.is_distinct else _numbered(block, tree)
 
 
-def _first_of_each(block: Select) -> exp.Expr | None:
+def _first_of_each(block: Select) -> Scalar | None:
     """Read DISTINCT ON."""
-    if not block.distinct_on or has_window(block.results):
+    if not block.distinct_on or window_calls(*block.results):
         return None
-    groups = [copy_of(with_columns(key, dict(block.outputs))) for key in block.distinct_on]
-    number = exp.Window(this=make_call("row_number", [], None), partition_by=groups)
-    if block.order:
-        number.set("order", exp.Order(expressions=[copy_of(element) for element in written_order(block)]))
-    return mark(exp.LTE(this=mark(number, BIGINT), expression=constant(1, BIGINT)), BOOL)
+    groups = tuple([with_columns(key, dict(block.outputs)) for key in block.distinct_on])
+    number = as_aggregate(make_call("row_number", [], None)).with_over(Over(groups, written_order(block)))
+    return comparison(Comparator.LE, number, constant(1, BIGINT))
 
 
-def _numbered(block: Select, tree: Query) -> exp.Expr | None:
+def _numbered(block: Select, tree: Query) -> Scalar | None:
     """Read a condition on a column that ranks the rows."""
-    windows = [node for node in block.scalar_nodes if isinstance(node, exp.Window)]
-    if not windows or any(not _is_rank(window) or _over(window) != _over(windows[0]) for window in windows):
+    windows = window_calls(*block.scalars())
+    if not windows or any(not _is_rank(window) or window.over != windows[0].over for window in windows):
         return None
     found = _use(block, tree)
     if found is None:
         return None
     user, names = found
-    numbers = {name: value for name, value in zip(names, block.values) if isinstance(value, exp.Window)}
+    numbers = {name: value for name, value in zip(names, block.values) if is_window_call(value)}
     for condition in conjuncts_of(user.where):
         for kind, numbered, bound in _sides(condition):
-            if kind in _KEPT and isinstance(numbered, exp.Column) and numbered.name in numbers:
-                return mark(_KEPT[kind](this=copy_of(numbers[numbered.name]), expression=copy_of(bound)), BOOL)
+            if kind in _KEPT and isinstance(numbered, ColumnRef) and numbered.name in numbers:
+                return comparison(_KEPT[kind], numbers[numbered.name], bound)
     return None
 
 
-def _is_rank(window: exp.Window) -> bool:
-    key = call_of(window.this)
-    return key is not None and OVERLOADS[key].name in _RANKS and frame_of(window) is None
+def _is_rank(window: AggregateCall) -> bool:
+    return window.name in _RANKS and window.condition is None and window.over is not None and window.over.frame is None
 
 
-def _over(window: exp.Window) -> object:
-    return partition_of(window), sort_keys_of(window)
-
-
-def _sides(condition: exp.Expr) -> Iterator[tuple[type[exp.Expr], exp.Expr, exp.Expr]]:
+def _sides(condition: Scalar) -> Iterator[tuple[Comparator, Scalar, Scalar]]:
     """Return a comparison with a constant or a parameter, with that on the right side."""
-    if not isinstance(condition, exp.LT | exp.LTE | exp.EQ | exp.GT | exp.GTE):
+    if not isinstance(condition, Comparison) or condition.operator not in MIRRORED:
         return
-    left, right = condition.this, condition.expression
-    if is_constant(right) or PARAMETER.is_on(right):
-        yield type(condition), left, right
-    elif (is_constant(left) or PARAMETER.is_on(left)) and type(condition) in _TURNED:
-        yield _TURNED[type(condition)], right, left
+    left, right = condition.operands
+    if is_constant(right) or isinstance(right, Parameter):
+        yield condition.operator, left, right
+    elif (is_constant(left) or isinstance(left, Parameter)) and condition.operator in _TURNED:
+        yield _TURNED[condition.operator], right, left
 
 
 def _use(block: Select, tree: Query) -> tuple[Select, Sequence[str]] | None:

@@ -15,12 +15,11 @@ Invariants:
 from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjuncts_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import Block, Derived, Expansion, JoinSide, Quantified, Query, Select, TableInput
-from dsdb.sql.bind.rewriting import relations_in
+from dsdb.sql.ir.relational import Block, Derived, Expansion, JoinSide, Quantified, Query, Select, SubQuery, TableInput
+from dsdb.sql.ir.rewriting import relations_in
+from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, comparator_of, conjuncts_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 _KEY_TYPES = (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.OID, TypeName.TEXT, TypeName.NAME, TypeName.DATE)
@@ -73,27 +72,29 @@ def _tables(block: Block) -> Iterator[str]:
             yield from _tables(inner)
 
 
-def _conditions(block: Block) -> Iterator[exp.Expr]:
+def _conditions(block: Block) -> Iterator[Scalar]:
     if isinstance(block, Select):
         yield from conjuncts_of(block.where)
     if not any(join.side.extends_left for join in block.joins):
         yield from (conjunct for join in block.joins if join.side is JoinSide.INNER for conjunct in conjuncts_of(join.on))
 
 
-def _outer_conditions(block: Block) -> Iterator[tuple[str, exp.Expr]]:
+def _outer_conditions(block: Block) -> Iterator[tuple[str, Scalar]]:
     """Yield the conjuncts of each LEFT JOIN with the name of the table that it may extend with NULL."""
     for item, side, on in block.joins:
         if side is JoinSide.LEFT and isinstance(item, TableInput):
             yield from ((item.name, conjunct) for conjunct in conjuncts_of(on))
 
 
-def _edges(conjunct: exp.Expr, owners: Mapping[str, str], direct: set[str]) -> Iterator[KeyEdge]:
-    left, right, is_among = conjunct.this, conjunct.expression, False
-    if isinstance(conjunct, Quantified) and conjunct.is_in:
-        right, is_among = _only_column(conjunct.rows.query), True
-    if not ((is_among or isinstance(conjunct, exp.EQ)) and isinstance(left, exp.Column) and isinstance(right, exp.Column)):
+def _edges(conjunct: Scalar, owners: Mapping[str, str], direct: set[str]) -> Iterator[KeyEdge]:
+    is_among = isinstance(conjunct, Quantified) and conjunct.is_in
+    if not is_among and comparator_of(conjunct) is not Comparator.EQ:
         return
-    types = type_of(left), type_of(right)
+    left, other = conjunct.operands
+    right = _only_column(other.query) if is_among and isinstance(other, SubQuery) else other
+    if not (isinstance(left, ColumnRef) and isinstance(right, ColumnRef)):
+        return
+    types = left.type, right.type
     if not all(map(_is_key, types)) or not (types[0].name is types[1].name or all(type_.is_integer for type_ in types)):
         return
     for source, target in ((right, left),) if is_among else ((left, right), (right, left)):
@@ -102,7 +103,7 @@ def _edges(conjunct: exp.Expr, owners: Mapping[str, str], direct: set[str]) -> I
             yield KeyEdge(source=from_, source_column=source.name, target=to, target_column=target.name)
 
 
-def _only_column(query: Query) -> exp.Expr | None:
+def _only_column(query: Query) -> Scalar | None:
     """Return the table's column that a query with one output selects: whatever else it does, its values are among the column's."""
     return query.outputs[0].value if isinstance(query, Select) and len(query.outputs) == 1 else None
 

@@ -34,32 +34,19 @@ from contextlib import suppress
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, column, engine_text, is_distinct, mark, type_of
-from dsdb.sql.bind.call_clauses import sort_keys_of
-from dsdb.sql.bind.engine_casts import engine_type
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import Query, Relational, Select, SubQuery, TableInput, group_keys, outputs_of, own_nodes
-from dsdb.sql.bind.render import render
-from dsdb.sql.bind.rewriting import (
-    column_names,
-    columns_in,
-    has_query,
-    has_volatile,
-    has_window,
-    rewritten,
-    transformed,
-    written_order,
-)
-from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.functions import OVERLOADS, decimals
+from dsdb.sql.duckdb.casts import engine_type
+from dsdb.sql.duckdb.printer import render
+from dsdb.sql.functions import decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
 from dsdb.sql.functions.sort_keys import engine_extreme
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.properties import group_aggregates, has_volatile, window_calls
+from dsdb.sql.ir.relational import Query, Relational, Select, SubQuery, TableInput, group_keys, outputs_of, own_nodes
+from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, rewritten, transformed, written_order
+from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, SortKey, as_aggregate, column, engine_text, sorted_values
 from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
 from dsdb.sql.plan.engine.first_rows import first_rows
 from dsdb.sql.plan.engine.join_keys import KeyEdge
@@ -115,7 +102,7 @@ class PartialQuery(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def columns(self) -> list[tuple[str, SqlType]]:
         """The names and types of its outputs."""
-        return [(name, type_of(value)) for name, value in self.query.outputs]
+        return [(name, value.type) for name, value in self.query.outputs]
 
 
 class LeafTail(msgspec.Struct, frozen=True, kw_only=True):
@@ -124,11 +111,11 @@ class LeafTail(msgspec.Struct, frozen=True, kw_only=True):
     first: instead of these, a condition on a window function that keeps the first rows of each group (`first_rows`).
     """
 
-    order: tuple[exp.Expr, ...] = ()
-    limit: exp.Expr | None = None
-    offset: exp.Expr | None = None
+    order: tuple[SortKey, ...] = ()
+    limit: Scalar | None = None
+    offset: Scalar | None = None
     is_distinct: bool = False
-    first: exp.Expr | None = None
+    first: Scalar | None = None
 
 
 class SplitQuery(msgspec.Struct, frozen=True):
@@ -157,7 +144,7 @@ def split(tree: Query, sources: Sequence[BaseSource], driver: str | None = None)
         if name is None or name not in rows.divisible:
             return block
         leaf, tail = None, None
-        if block.group or any(map(contains_aggregate, block.results)):
+        if block.group or group_aggregates(*block.results):
             with suppress(_UnsplittableError):
                 block, leaf = _Splitter(block, rows, numbers).split()
         elif len(rows.sources) > 1:
@@ -179,17 +166,21 @@ def _tail(block: Select, tree: Query) -> LeafTail | None:
     first = first_rows(block, tree)
     if first is not None:
         return LeafTail(first=first)
-    if has_query(*block.results) or has_window(block.results) or block.distinct_on:
+    if has_query(*block.results) or window_calls(*block.results) or block.distinct_on:
         return None
     return LeafTail(is_distinct=True) if block.is_distinct else _top_rows(block)
 
 
 def _first_joined(block: Select, rows: BlockRows) -> Select | None:
     """Return the driver's query for a sorted join with a LIMIT: it joins its rows, and gives the first of them."""
-    if block.is_distinct or not block.order or block.limit is None or block.sub_queries or has_window(block.results):
+    if block.is_distinct or not block.order or block.limit is None or block.sub_queries or window_calls(*block.results):
         return None
     used = {name: node for name, node in columns_in(block.results).items() if name in rows.columns}
-    if not used or any(type_of(node).name is TypeName.INTERVAL for node in used.values()) or any(map(has_volatile, written_order(block))):
+    if (
+        not used
+        or any(node.type.name is TypeName.INTERVAL for node in used.values())
+        or any(map(has_volatile, sorted_values(written_order(block))))
+    ):
         return None
     return block.only_rows(outputs_of(used))
 
@@ -213,8 +204,8 @@ class _Splitter:
         self._numbers = numbers
         self._known: dict[str, str] = {}
         """Names of partial aggregates and distinct values, by their text."""
-        self._outputs: dict[str, exp.Expr] = {}
-        self._distinct: exp.Expr | None = None
+        self._outputs: dict[str, Scalar] = {}
+        self._distinct: Scalar | None = None
 
     def split(self) -> tuple[Select, Select]:
         """Return the block with aggregates that combine partial results, and the query of its leaf.  Raises _UnsplittableError."""
@@ -226,35 +217,32 @@ class _Splitter:
         keys = (*groups.values(), *filter(None, [self._distinct]))
         return final, replace(block.only_rows(outputs_of(groups | self._outputs)), group=keys)
 
-    def _check(self, groups: Mapping[str, exp.Expr], results: Sequence[exp.Expr]) -> None:
+    def _check(self, groups: Mapping[str, Scalar], results: Sequence[Scalar]) -> None:
         """Check that the gateway needs only groups and partial results, and that none of them is an interval, which leaves cannot give."""
         given = {**groups, **self._outputs}
         known = {*given, *self._block.columns}
-        if not given or any(isinstance(node, exp.Column) and node.name not in known for node in own_nodes(*results)):
+        if not given or any(isinstance(node, ColumnRef) and node.name not in known for node in own_nodes(*results)):
             raise _UnsplittableError
         if (
             not column_names(results) & self._rows.columns <= groups.keys()
             or not column_names(self._outputs.values()) <= self._rows.columns
         ):
             raise _UnsplittableError
-        if any(type_of(value).name is TypeName.INTERVAL for value in given.values()):
+        if any(value.type.name is TypeName.INTERVAL for value in given.values()):
             raise _UnsplittableError
 
-    def _final(self, node: exp.Expr) -> exp.Expr | None:
+    def _final(self, node: Scalar) -> Scalar | None:
         """Replace an aggregate by one that combines partial results."""
-        if is_group_aggregate(node):
-            return self._combined(node, node.this if isinstance(node, exp.Filter) else node)
+        if isinstance(node, AggregateCall) and node.over is None:
+            return self._combined(node)
         return node if isinstance(node, SubQuery) else None
 
-    def _combined(self, node: exp.Expr, called: exp.Expr) -> exp.Expr:
-        key = call_of(called)
-        assert key is not None, "an aggregate is a call"
-        name, arguments, result = OVERLOADS[key].name, arguments_of(called), type_of(called)
-        if has_query(node) or sort_keys_of(called):
+    def _combined(self, called: AggregateCall) -> Scalar:
+        name, arguments, condition, result = called.name, called.arguments, called.condition, called.type
+        if has_query(called) or called.order:
             raise _UnsplittableError
-        if is_distinct(called) and name not in ("min", "max", "bool_and", "bool_or", "every"):
-            return self._of_distinct(node, called, arguments)
-        condition = node.expression if isinstance(node, exp.Filter) else None
+        if called.is_distinct and name not in ("min", "max", "bool_and", "bool_or", "every"):
+            return self._of_distinct(called)
         if name in _SAME_AGAIN and not (result.is_bits and name.startswith("bit_")):
             part = self._part(called, condition)
             if name in ("min", "max"):
@@ -265,62 +253,58 @@ class _Splitter:
         if name in ("sum", "avg"):
             return self._of_sum(name, arguments[0], condition, result)
         if name.startswith("EXACT_"):
-            moments = self._part(make_call("MOMENTS", [copy_of(arguments[0])], None), condition)
+            moments = self._part(make_call("MOMENTS", [arguments[0]], None), condition)
             return engine_text(engine_exact_spread(name.removeprefix("EXACT_").lower(), f"string_agg({moments}, '')"), result)
         if name in SPREADS:
             return self._of_spread(name, arguments[0], condition, result)
         raise _UnsplittableError
 
-    def _of_sum(self, name: str, argument: exp.Expr, condition: exp.Expr | None, result: SqlType) -> exp.Expr:
-        type_ = type_of(argument)
+    def _of_sum(self, name: str, argument: Scalar, condition: Scalar | None, result: SqlType) -> Scalar:
+        type_ = argument.type
         if not type_.is_numeric:
             raise _UnsplittableError
         if type_.is_float:
-            argument = coerce(copy_of(argument), DOUBLE)
-        part = make_call("sum", [copy_of(argument)], None)
+            argument = coerce(argument, DOUBLE)
+        part = make_call("sum", [argument], None)
         total = self._part(part, condition)
-        if name == "sum" and type_of(part) != NUMERIC:
+        if name == "sum" and part.type != NUMERIC:
             return engine_text(f"CAST(sum({total}) AS {engine_type(result)})", result)
         if name == "sum":
             return engine_text(decimals.engine_sum(total, NUMERIC), result)
-        count = self._part(make_call("count", [copy_of(argument)], None), condition)
+        count = self._part(make_call("count", [argument], None), condition)
         if type_.is_float:
             return engine_text(f"(sum({total}) / CAST(nullif(sum({count}), 0) AS DOUBLE))", result)
-        sums = decimals.engine_sum(total, NUMERIC) if type_of(part) == NUMERIC else f"CAST(sum({total}) AS VARCHAR)"
+        sums = decimals.engine_sum(total, NUMERIC) if part.type == NUMERIC else f"CAST(sum({total}) AS VARCHAR)"
         return engine_text(decimals.engine_quotient(sums, f"sum({count})"), result)
 
-    def _of_spread(self, name: str, argument: exp.Expr, condition: exp.Expr | None, result: SqlType) -> exp.Expr:
-        parts = {kind: self._part(make_call(kind, [copy_of(argument)], None), condition) for kind in ("count", "avg", "var_pop")}
+    def _of_spread(self, name: str, argument: Scalar, condition: Scalar | None, result: SqlType) -> Scalar:
+        parts = {kind: self._part(make_call(kind, [argument], None), condition) for kind in ("count", "avg", "var_pop")}
         merged = _MERGED_SPREAD.format(count=parts["count"], mean=parts["avg"], variance=parts["var_pop"])
         freedom = f"{merged}[1]" if name.endswith("_pop") else f"nullif({merged}[1] - 1, 0)"
         return engine_text(f"{'sqrt' if name.startswith('stddev') else ''}({merged}[3] / {freedom})", result)
 
-    def _part(self, called: exp.Expr, condition: exp.Expr | None) -> str:
+    def _part(self, called: Scalar, condition: Scalar | None) -> str:
         """Return the name of a partial aggregate; equal ones share it."""
-        node = copy_of(called)
-        if condition is not None:
-            node = mark(exp.Filter(this=node, expression=copy_of(condition)), type_of(called))
+        node = called if condition is None else as_aggregate(called).with_condition(condition)
         text = render(node)
         if text not in self._known:
             self._known[text] = self._named(node)
         return self._known[text]
 
-    def _of_distinct(self, node: exp.Expr, called: exp.Expr, arguments: Sequence[exp.Expr]) -> exp.Expr:
+    def _of_distinct(self, called: AggregateCall) -> Scalar:
         """Return an aggregate over the distinct values of one expression, by which the leaf groups too."""
-        if node is not called or len(arguments) != 1:
+        if called.condition is not None or len(called.arguments) != 1:
             raise _UnsplittableError
-        text = f"DISTINCT {render(arguments[0])}"
+        [argument] = called.arguments
+        text = f"DISTINCT {render(argument)}"
         if text not in self._known:
             if self._distinct is not None:
                 raise _UnsplittableError
-            self._known[text] = self._named(copy_of(arguments[0]))
-            self._distinct = copy_of(arguments[0])
-        copied = copy_of(called)
-        value = column(self._known[text], type_of(arguments[0]), nullable=True)
-        copied.set("expressions", [value])
-        return copied
+            self._known[text] = self._named(argument)
+            self._distinct = argument
+        return called.with_arguments([column(self._known[text], argument.type, nullable=True)])
 
-    def _named(self, node: exp.Expr) -> str:
+    def _named(self, node: Scalar) -> str:
         name = f"p{next(self._numbers)}"
         self._outputs[name] = node
         return name

@@ -10,13 +10,11 @@ from collections.abc import Sequence
 from functools import reduce
 from typing import NamedTuple
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column, constant
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import Compound, Derived, Item, Query, Select, SetOperator, TableInput, filler, outputs_of
-from dsdb.sql.bind.rewriting import column_names, transformed, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.ir.relational import Compound, Derived, Item, Query, Select, SetOperator, TableInput, filler, outputs_of
+from dsdb.sql.ir.rewriting import column_names, transformed, with_columns
+from dsdb.sql.ir.scalars import Scalar, column, constant
 from dsdb.sql.plan.access.pruning import Pruning
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import rows_of
@@ -67,7 +65,7 @@ def groups_of(tree: PartitionTree) -> list[list[TableDescriptor]]:
     return list(groups.values())
 
 
-def leaf_source(source: BaseSource, leaf: TableDescriptor) -> tuple[BaseSource, dict[str, exp.Expr]]:
+def leaf_source(source: BaseSource, leaf: TableDescriptor) -> tuple[BaseSource, dict[str, Scalar]]:
     """Return a leaf under the engine names of its partitioned table, without filters; and the value of the row id if the leaf lacks it."""
     assert source.tree is not None, source.table.name
     names, places = {position: name for name, position in source.positions.items()}, source.tree.places(leaf)
@@ -109,7 +107,7 @@ def _id(leaf: TableDescriptor) -> int:
     return leaf.table_id
 
 
-def _of_group(source: BaseSource, group: PartitionGroup, model: TableDescriptor, number: int) -> tuple[GroupSource, dict[str, exp.Expr]]:
+def _of_group(source: BaseSource, group: PartitionGroup, model: TableDescriptor, number: int) -> tuple[GroupSource, dict[str, Scalar]]:
     """Return the use of a group, and the value there of each column of the partitioned table.  The first group keeps the engine names."""
     (alone, values), suffix = leaf_source(source, model), f"_{number}" if number else ""
     own = GroupSource(source.input_name + suffix, model, {name + suffix: at for name, at in alone.positions.items()})

@@ -22,14 +22,11 @@ Not here: work over any part of the rows (`partial`); when a repartition pays (`
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column_for, type_of
-from dsdb.sql.bind.call_clauses import partition_of, sort_keys
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import GroupElement, Output, Relational, Select, TableInput, outputs_of
-from dsdb.sql.bind.rewriting import column_names, has_query, sorted_by, transformed, with_columns, written_order
-from dsdb.sql.bind.scalars.calls import contains_aggregate
+from dsdb.sql.ir.properties import group_aggregates
+from dsdb.sql.ir.relational import GroupElement, Output, Relational, Select, TableInput, outputs_of
+from dsdb.sql.ir.rewriting import column_names, has_query, transformed, with_columns, written_order
+from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, column_for
 from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
 from dsdb.sql.plan.engine.partial import PartialQuery, Partitioning, SplitQuery
 from dsdb.sql.types.sql_type import TypeName
@@ -72,19 +69,21 @@ def _is_own(block: Select, rows: BlockRows) -> bool:
         return False
     if block.distinct_on or (block.is_distinct and block.order):
         return False
-    return not any(type_of(value).name is TypeName.INTERVAL for value in block.values)
+    return not any(value.type.name is TypeName.INTERVAL for value in block.values)
 
 
 def _parting(block: Select, source: BaseSource) -> Partitioning | None:
     """Return the columns that all windows and groups of a block have in common; None if there are none."""
-    together: list[Sequence[GroupElement]] = [partition_of(node) for node in block.scalar_nodes if isinstance(node, exp.Window)]
+    together: list[Sequence[GroupElement]] = [
+        node.over.partition for node in block.scalar_nodes if isinstance(node, AggregateCall) and node.over is not None
+    ]
     if block.group:
         together.append(block.group)
-    elif any(map(contains_aggregate, block.results)):
+    elif group_aggregates(*block.results):
         return None
     if not together:
         return None
-    shared = set.intersection(*({node.name for node in nodes if isinstance(node, exp.Column)} for nodes in together))
+    shared = set.intersection(*({node.name for node in nodes if isinstance(node, ColumnRef)} for nodes in together))
     columns = tuple(name for name in source.positions if name in shared and _is_among(source, name, HASHED_TYPES))
     return Partitioning(columns=columns) if columns else None
 
@@ -93,8 +92,8 @@ def _sorting(block: Select, source: BaseSource) -> Partitioning | None:
     """Return the first column of a sort; None without a sort, or if a LIMIT wants only the first rows."""
     if not block.order or block.is_distinct or block.counts:
         return None
-    by, is_descending, nulls_first = sort_keys(written_order(block))[0]
-    if not isinstance(by, exp.Column) or by.name not in source.positions or not _is_among(source, by.name, SORTED_TYPES):
+    by, is_descending, nulls_first = written_order(block)[0]
+    if not isinstance(by, ColumnRef) or by.name not in source.positions or not _is_among(source, by.name, SORTED_TYPES):
         return None
     return Partitioning(columns=(by.name,), is_sorted=True, descending=is_descending, nulls_first=nulls_first)
 
@@ -108,9 +107,9 @@ def _taken_out(block: Select, name: str, *, is_sorted: bool) -> tuple[Select, Se
     """Move the work over rows out of a block.  Return the rest, and that work."""
     outputs, order = dict(block.outputs), [] if is_sorted else list(block.order)
     for number, element in enumerate(order):
-        if not (isinstance(element.this, exp.Column) and element.this.name in outputs):
-            outputs[key := f"o{number}_{name}"] = with_columns(element.this, outputs)
-            order[number] = sorted_by(element, column_for(key, element.this))
+        if not (isinstance(element.value, ColumnRef) and element.value.name in outputs):
+            outputs[key := f"o{number}_{name}"] = with_columns(element.value, outputs)
+            order[number] = element.of(column_for(key, element.value))
     query = replace(block.only_rows(outputs_of(outputs)), group=block.group, having=block.having, order=block.order if is_sorted else ())
     given = tuple([Output(output.name, column_for(*output)) for output in block.outputs])
     return replace(block.reading(TableInput(name, query.columns)), outputs=given, group=(), having=None, order=tuple(order)), query

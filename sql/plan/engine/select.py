@@ -23,18 +23,17 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.queries.change_functions import ChangesSource
-from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import Output, Query, Select, TableInput
-from dsdb.sql.bind.rewriting import column_names, has_window, is_volatile, written_order
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
-from dsdb.sql.parse.trees import walk
+from dsdb.sql.ir.properties import is_grouped, is_volatile, window_calls
+from dsdb.sql.ir.relational import Output, Query, Select, TableInput
+from dsdb.sql.ir.rewriting import column_names, nodes_in, written_order
+from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.key_order import key_direction
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
@@ -62,7 +61,7 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     table: TableDescriptor
     access: KeyAccess
     columns: tuple[tuple[str, int], ...]
-    filters: tuple[exp.Expr, ...]
+    filters: tuple[Scalar, ...]
     outputs: tuple[Output, ...] | None = None
     shipped: tuple[str, ...] = ()
     partial: PartialQuery | None = None
@@ -88,7 +87,7 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def has_volatile_filter(self) -> bool:
         """Whether its conditions may choose other rows each time."""
-        return any(is_volatile(node) for condition in self.filters for node in walk(condition))
+        return any(is_volatile(node) for condition in self.filters for node in nodes_in(condition))
 
     def spans(self, parameters: Sequence[Datum]) -> tuple[Span, ...]:
         """Return what it reads.  Raises SqlErrors about a parameter's value."""
@@ -130,7 +129,7 @@ class ChangesInput(msgspec.Struct, frozen=True, kw_only=True):
     input_name: str
     table: TableDescriptor
     is_net: bool
-    moments: tuple[exp.Expr, ...]
+    moments: tuple[Scalar, ...]
     columns: tuple[tuple[str, int], ...]
     width: int
 
@@ -150,8 +149,8 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
     given: tuple[GivenInput, ...] = ()
     changes: tuple[ChangesInput, ...] = ()
     edges: tuple[KeyEdge, ...] = ()
-    limit: exp.Expr | None = None
-    offset: exp.Expr | None = None
+    limit: Scalar | None = None
+    offset: Scalar | None = None
     in_key_order: bool = False
     plain: "SelectPlan | None" = None
     """The same query with leaves that only scan and filter, for a node that has all rows.  None: this plan is that already."""
@@ -268,7 +267,7 @@ def _streams(tree: Select, source: BaseSource) -> bool:
     """Tell whether a SELECT turns the rows of its only table into those of the result one by one."""
     if not source.is_stored or not isinstance(tree.first, TableInput) or tree.ctes or tree.joins or tree.where or tree.is_distinct:
         return False
-    if tree.sub_queries or has_window(tree.values) or is_grouped(tree):
+    if tree.sub_queries or window_calls(*tree.values) or is_grouped(tree):
         return False
     return not tree.order or _is_in_key_order(tree, source)
 
@@ -367,5 +366,5 @@ def streamed_changes(plan: SelectPlan) -> ChangesInput | None:
     [use] = plan.changes
     if not tree.is_plain or tree.joins or tree.where or not isinstance(tree.first, TableInput):
         return None
-    names = [value.name if isinstance(value, exp.Column) else None for value in tree.values]
+    names = [value.name if isinstance(value, ColumnRef) else None for value in tree.values]
     return use if names == [name for name, _ in use.columns] and len(names) == use.width else None

@@ -1,4 +1,4 @@
-"""Moves draws (`dsdb.sql.bind.volatile_values`) below the aggregates, windows and sort keys whose SQL may repeat them.
+"""Moves draws (`dsdb.sql.duckdb.draws`) below the aggregates, windows and sort keys whose SQL may repeat them.
 
 SELECT max(random()::numeric) FROM t    ─▶    SELECT arg_max(r1, numeric_key(r1)) FROM (SELECT *, random() AS r1 FROM t)
 
@@ -7,16 +7,13 @@ Also turns a LATERAL list of values with draws into further columns.  The engine
 … FROM t, LATERAL (SELECT t.a + random() AS r) q    ─▶    … FROM (SELECT *, a + random() AS r FROM t)
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column_for, constant_of, has_value, is_constant, type_of
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped
-from dsdb.sql.bind.relational import Block, Derived, Join, Output, Relational, Select, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.bind.rewriting import has_window, is_draw, nodes_in, rewritten, with_columns
-from dsdb.sql.bind.volatile_values import origin_of
+from dsdb.sql.ir.properties import group_aggregates, is_draw, is_grouped, origin_of, window_calls
+from dsdb.sql.ir.relational import Block, Derived, Join, Output, Relational, Select, SubQuery, SubQueryKind, own_nodes
+from dsdb.sql.ir.rewriting import nodes_in, rewritten, with_columns
+from dsdb.sql.ir.scalars import ColumnRef, Constant, Scalar, column_for, is_constant, sorted_values, with_sorted_values
 
 
 def only_extends(join: Join) -> bool:
@@ -24,8 +21,8 @@ def only_extends(join: Join) -> bool:
     query = join.item.query if isinstance(join.item, Derived) else None
     if not isinstance(query, Select) or not query.runs_for or query.first or query.where or query.sub_queries or not query.is_plain:
         return False
-    is_always = join.on is None or (has_value(join.on) and constant_of(join.on) is True)
-    return is_always and not join.side.extends_left and not is_grouped(query) and not has_window(query.values)
+    is_always = join.on is None or (isinstance(join.on, Constant) and join.on.value is True)
+    return is_always and not join.side.extends_left and not is_grouped(query) and not window_calls(*query.values)
 
 
 def draw_beside(select: Relational, names: Iterator[str]) -> Relational:
@@ -48,7 +45,7 @@ def draw_below(select: Relational, names: Iterator[str]) -> Relational:
     repeated = {id(node) for node in own_nodes(*_repeating(select)) if _is_drawn(node)}
     outputs: dict[object, Output] = {}
 
-    def drawn(node: exp.Expr) -> exp.Expr | None:
+    def drawn(node: Scalar) -> Scalar | None:
         if id(node) not in repeated:
             return node if isinstance(node, SubQuery) else None
         return column_for(*outputs.setdefault(origin_of(node), Output(next(names), node)))
@@ -57,16 +54,15 @@ def draw_below(select: Relational, names: Iterator[str]) -> Relational:
     return above.reading(Derived(replace(select.only_rows(outputs.values()), is_star=True), next(names))) if outputs else select
 
 
-def _repeating(select: Select) -> list[exp.Expr]:
+def _repeating(select: Select) -> Sequence[Scalar]:
     """Return the scalars of a SELECT whose SQL may repeat their operands."""
-    nodes = own_nodes(*select.results)
-    aggregates = list(filter(is_group_aggregate, nodes))
+    aggregates = group_aggregates(*select.results)
     if aggregates or select.group:
         return aggregates
-    return select.results if _keyed_values(select) else [node for node in nodes if isinstance(node, exp.Window)]
+    return select.results if _keyed_values(select) else window_calls(*select.results)
 
 
-def _is_drawn(node: exp.Expr) -> bool:
+def _is_drawn(node: Scalar) -> bool:
     """Tell whether a node is a draw, or the value of a sub-query that has one."""
     return is_draw(node) or (isinstance(node, SubQuery) and node.kind is SubQueryKind.VALUE and any(map(is_draw, nodes_in(node))))
 
@@ -76,21 +72,21 @@ def write_out_keys(select: Relational) -> Relational:
 
     The engine refuses such a name within an expression if the output may call error(), which it takes to be volatile.
     """
-    if not isinstance(select, Select) or not (keys := set(map(id, _keyed_values(select)))):
+    if not isinstance(select, Select) or not (keys := _keyed_values(select)):
         return select
     outputs = dict(select.outputs)
 
-    def written(key: exp.Expr) -> exp.Expr | None:
-        if id(key) not in keys:
-            return None if isinstance(key, exp.Ordered) else key
+    def written(key: Scalar) -> Scalar:
+        if key not in keys:
+            return key
         value = with_columns(key, outputs)
         is_repeatable = not any(is_draw(node) or isinstance(node, SubQuery) for node in own_nodes(value))
-        return value if is_repeatable and not isinstance(value, exp.Column) and not is_constant(value) else key
+        return value if is_repeatable and not isinstance(value, ColumnRef) and not is_constant(value) else key
 
-    return select.with_results(lambda value: rewritten(value, written))
+    return replace(select, order=with_sorted_values(select.order, written), distinct_on=tuple(map(written, select.distinct_on)))
 
 
-def _keyed_values(select: Select) -> list[exp.Expr]:
+def _keyed_values(select: Select) -> list[Scalar]:
     """Return the values of ORDER BY and DISTINCT ON that the engine compares by a key."""
-    values = [*[element.this for element in select.order], *select.distinct_on]
-    return [value for value in values if type_of(value).has_spellings or type_of(value).is_array]
+    values = [*sorted_values(select.order), *select.distinct_on]
+    return [value for value in values if value.type.has_spellings or value.type.is_array]

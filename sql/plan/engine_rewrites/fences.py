@@ -8,14 +8,11 @@ The rewrites have moved all conditions that may move (`plan.rewrites.filters`). 
 from collections.abc import Iterator
 from dataclasses import replace
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import type_of
-from dsdb.sql.bind.call_clauses import partition_of
 from dsdb.sql.bind.queries.barriers import barrier
-from dsdb.sql.bind.queries.row_security import is_harmless
-from dsdb.sql.bind.relational import Block, CommonTable, Compound, Derived, Query, Relational, Select, SetOperator, group_keys
-from dsdb.sql.bind.rewriting import has_unseen_spellings, relations_in, transformed
+from dsdb.sql.ir.properties import has_unseen_spellings, is_harmless
+from dsdb.sql.ir.relational import Block, CommonTable, Compound, Derived, Query, Relational, Select, SetOperator, group_keys
+from dsdb.sql.ir.rewriting import relations_in, transformed
+from dsdb.sql.ir.scalars import AggregateCall, Scalar
 
 
 def fence_conditions(tree: Query, names: Iterator[str]) -> Query:
@@ -41,10 +38,10 @@ def _merges_rows(node: Relational) -> bool:
     """Tell whether a query removes rows by those of another, or brings together equal values that a condition can tell apart."""
     if not isinstance(node, Select):
         return isinstance(node, Compound) and (node.operator is not SetOperator.UNION or any(map(_merges_rows, (node.left, node.right))))
-    partitions = [key for each in node.scalar_nodes if isinstance(each, exp.Window) for key in partition_of(each)]
-    return any(has_unseen_spellings(type_of(key)) for key in (*partitions, *group_keys(node.group), *node.distinct_on))
+    partitions = [key for each in node.scalar_nodes if isinstance(each, AggregateCall) and each.over for key in each.over.partition]
+    return any(has_unseen_spellings(key.type) for key in (*partitions, *group_keys(node.group), *node.distinct_on))
 
 
-def _conditions(node: Relational) -> list[exp.Expr]:
+def _conditions(node: Relational) -> list[Scalar]:
     joined = [join.on for join in node.joins] if isinstance(node, Block) else []
-    return list(filter(None, [*joined, *([node.where, node.having] if isinstance(node, Select) else ())]))
+    return [each for each in [*joined, *([node.where, node.having] if isinstance(node, Select) else ())] if each is not None]

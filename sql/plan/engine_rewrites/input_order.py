@@ -14,13 +14,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column_for, constant, is_distinct, type_of
-from dsdb.sql.bind.call_clauses import partition_of, sort_keys_of
 from dsdb.sql.bind.queries.barriers import is_barrier
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped
-from dsdb.sql.bind.relational import (
+from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES
+from dsdb.sql.bind.scalars.set_functions import ordinality
+from dsdb.sql.ir.properties import group_aggregates, is_grouped, window_calls
+from dsdb.sql.ir.relational import (
     AnyBlock,
     Block,
     CommonTable,
@@ -36,12 +34,9 @@ from dsdb.sql.bind.relational import (
     SetOperator,
     SubQuery,
     SubQueryKind,
-    own_nodes,
 )
-from dsdb.sql.bind.rewriting import find_relations, nodes_in, rewritten, sorted_by, with_children
-from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES
-from dsdb.sql.bind.scalars.set_functions import ordinality
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.rewriting import find_relations, nodes_in, rewritten, with_children
+from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, SortKey, column_for, column_of, constant
 from dsdb.sql.types.sql_type import INT
 
 _COLLECTING = frozenset({"array_agg", "string_agg", *JSON_AGGREGATES})
@@ -49,7 +44,7 @@ _ARRAYS = (SubQueryKind.ARRAY, SubQueryKind.ARRAY_OF_ARRAYS)
 _COUNTING = frozenset({"row_number", "lag", "lead", "ntile"})
 """Window functions that ignore the frame, which an ORDER BY would change."""
 
-Keys: TypeAlias = list[exp.Expr]
+Keys: TypeAlias = list[SortKey]
 """The elements of an ORDER BY."""
 
 
@@ -78,16 +73,14 @@ def keep_input_order(tree: Query, names: Iterator[str]) -> Query:
 def _with_order(select: Select, orders: "_Orders", *, is_seen: bool) -> Select:
     """Sort the calls of a SELECT that depend on the order of its rows.  is_seen: sort the SELECT too."""
     has_groups = is_grouped(select)
-    users = {id(node) for node in own_nodes(*select.results) if _needs_order(node) and (not has_groups or is_group_aggregate(node))}
+    users = [node for node in (group_aggregates if has_groups else window_calls)(*select.results) if _needs_order(node)]
     is_sorted = is_seen and _passes_order(select)
     rows, keys = orders.of_rows(select) if users or is_sorted else (select, [])
 
-    def ordered(node: exp.Expr) -> exp.Expr | None:
-        if id(node) not in users:
+    def ordered(node: Scalar) -> Scalar | None:
+        if not isinstance(node, AggregateCall) or node not in users:
             return node if isinstance(node, SubQuery) else None
-        call = copy_of(node)
-        call.set("order", exp.Order(expressions=[copy_of(key) for key in keys]))
-        return call
+        return node.with_order(keys) if node.over is None else node.with_over(node.over._replace(order=tuple(keys)))
 
     if not keys:
         return select
@@ -95,20 +88,16 @@ def _with_order(select: Select, orders: "_Orders", *, is_seen: bool) -> Select:
     return replace(rows, order=tuple(keys)) if is_sorted else rows
 
 
-def _needs_order(node: exp.Expr) -> bool:
-    if sort_keys_of(node):
-        return False
-    if isinstance(node, exp.Window):
-        return node.this.name in _COUNTING
-    if not isinstance(node, exp.Anonymous) or node.name not in _COLLECTING or not is_group_aggregate(node):
-        return False
+def _needs_order(node: AggregateCall) -> bool:
+    if node.over is not None:
+        return node.name in _COUNTING and not node.over.order
     # json_agg(DISTINCT …) has its sort key as further arguments.
-    return not is_distinct(node) and len(node.expressions) <= 2
+    return node.name in _COLLECTING and not node.order and not node.is_distinct and node.argument_count <= 2
 
 
 def _passes_order(select: Select) -> bool:
     """Tell whether a SELECT gives its rows in the order in which it gets them."""
-    has_partitions = any(isinstance(node, exp.Window) and partition_of(node) for node in select.scalar_nodes)
+    has_partitions = any(node.over.partition for node in select.scalar_nodes if isinstance(node, AggregateCall) and node.over)
     return not (select.order or has_partitions or select.is_distinct or is_grouped(select))
 
 
@@ -153,7 +142,7 @@ class _Orders:
             return replace(item, query=query), keys
         if isinstance(item, Expansion):
             item, keys = self.of_rows(item)
-            item, numbers = self._giving(item, [exp.Ordered(this=ordinality())] if keys else [])
+            item, numbers = self._giving(item, [SortKey(ordinality())] if keys else [])
             return item, keys + numbers
         if not isinstance(item, CteReference) or item.target not in self.ctes:
             return item, []
@@ -161,7 +150,7 @@ class _Orders:
             self._sorted_ctes[item.target] = self._of_query(self.ctes[item.target])
         query, keys = self._sorted_ctes[item.target]
         columns = (*item.columns, *[next(self._names) for _ in query.columns[len(item.columns) :]])
-        return replace(item, columns=columns), [_by(key, columns[query.columns.index(key.this.name)]) for key in keys]
+        return replace(item, columns=columns), [_by(key, columns[query.columns.index(column_of(key.value))]) for key in keys]
 
     def _of_query(self, query: Query) -> tuple[Query, Keys]:
         if isinstance(query, Compound):
@@ -182,9 +171,9 @@ class _Orders:
         above: dict[Relational, tuple[Select, Keys]] = {}
         for number, side in enumerate(sides):
             # The keys of one side are further outputs, which all sides need.  So a SELECT above each side gives them all.
-            keys: Keys = [exp.Ordered(this=constant(number, INT))]
+            keys: Keys = [SortKey(constant(number, INT))]
             for at, (_, own) in enumerate(orders):
-                keys += own if at == number else [sorted_by(key, constant(None, type_of(key.this))) for key in own]
+                keys += own if at == number else [key.of(constant(None, key.value.type)) for key in own]
             outputs = tuple([Output(name, column_for(name, value)) for name, value in side.outputs])
             above[side] = self._giving(Select(outputs, Derived(orders[number][0], next(self._names))), keys)
 
@@ -193,10 +182,10 @@ class _Orders:
 
         return with_children(union, with_sides), above[sides[0]][1]
 
-    def _giving(self, block: AnyBlock, keys: Sequence[exp.Expr], given: Sequence[str] = ()) -> tuple[AnyBlock, Keys]:
+    def _giving(self, block: AnyBlock, keys: Sequence[SortKey], given: Sequence[str] = ()) -> tuple[AnyBlock, Keys]:
         """Add outputs for sort keys, except for some columns that the block gives."""
-        names = [key.this.name if isinstance(key.this, exp.Column) and key.this.name in given else next(self._names) for key in keys]
-        return block.with_more(Output(name, key.this) for name, key in zip(names, keys) if name not in given), list(map(_by, keys, names))
+        names = [key.value.name if isinstance(key.value, ColumnRef) and key.value.name in given else next(self._names) for key in keys]
+        return block.with_more(Output(name, key.value) for name, key in zip(names, keys) if name not in given), list(map(_by, keys, names))
 
 
 def _appended(query: Query) -> list[Query]:
@@ -206,5 +195,5 @@ def _appended(query: Query) -> list[Query]:
     return [query]
 
 
-def _by(key: exp.Expr, name: str) -> exp.Expr:
-    return sorted_by(key, column_for(name, key.this))
+def _by(key: SortKey, name: str) -> SortKey:
+    return key.of(column_for(name, key.value))

@@ -12,24 +12,35 @@ Invariants:
 - The binder has moved sub-queries that may use such a key of GROUP BY above the groups (`lift_above_groups`).
 """
 
+import operator
 from collections.abc import Iterator, Mapping
 
-from sqlglot import exp
+from dsdb.sql.ir.properties import has_unseen_spellings
+from dsdb.sql.ir.relational import Block, ChangeScalar, Derived, Item, Output, Quantified, Query, Relational, Select, SubQuery
+from dsdb.sql.ir.rewriting import Node, relations_in, rewritten, with_children, with_own_scalars
+from dsdb.sql.ir.scalars import (
+    Call,
+    ColumnRef,
+    Comparison,
+    EngineSpelling,
+    InList,
+    IsNull,
+    Scalar,
+    case_of,
+    column_for,
+    constant,
+    null_test,
+)
+from dsdb.sql.types.sql_type import TEXT
 
-from dsdb.sql.bind.bound import case_of, column_for, constant, mark, type_of
-from dsdb.sql.bind.relational import Block, Derived, Item, Output, Quantified, Query, Relational, Select, SubQuery
-from dsdb.sql.bind.rewriting import Node, has_unseen_spellings, relations_in, rewritten, with_children, with_own_scalars
-from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.types.sql_type import BOOL, TEXT
-
-_COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.NullSafeEQ, exp.NullSafeNEQ, exp.Is, exp.In, Quantified)
+_COMPARISONS = (Comparison, IsNull, InList, Quantified)
 _ARITHMETIC = ("+", "-", "*", "/", "neg")
 
 
 def pass_spellings(tree: Query, names: Iterator[str]) -> Query:
     """Rewrite a bound query.  names: gives unused ones."""
-    has_any = any(_needs_text(node) for relation in relations_in(tree)[1:] for node in relation.scalar_nodes)
-    return _passing(tree, {}, names) if has_any else tree
+    types = {node.type for relation in relations_in(tree)[1:] for node in relation.scalar_nodes if isinstance(node, ColumnRef)}
+    return _passing(tree, {}, names) if any(map(has_unseen_spellings, types)) else tree
 
 
 def _passing(node: Node, outer: Mapping[str, dict[str, Output]], names: Iterator[str]) -> Node:
@@ -38,14 +49,22 @@ def _passing(node: Node, outer: Mapping[str, dict[str, Output]], names: Iterator
     read = node.item_columns if isinstance(node, Block) else []
     own, inside = {*read, *node.columns}, {**outer, **dict.fromkeys(read, texts)}
 
-    def with_text(part: exp.Expr) -> exp.Expr | None:
-        if not _needs_text(part) or part.name in own or part.name not in outer:
+    def with_text(part: Scalar) -> Scalar | None:
+        if isinstance(part, _COMPARISONS):
+            return _with_operands(part, compared)
+        if not isinstance(part, ColumnRef) or part.name in own or part.name not in outer or not has_unseen_spellings(part.type):
             return part if isinstance(part, SubQuery) else None
         wanted = outer[part.name]
         if part.name not in wanted:
-            wanted[part.name] = Output(next(names), mark(exp.TryCast(this=copy_of(part)), TEXT))
-        is_null = mark(exp.Is(this=column_for(*wanted[part.name]), expression=exp.Null()), BOOL)
-        return case_of([(is_null, constant(None, type_of(part)))], copy_of(part), type_of(part))
+            wanted[part.name] = Output(next(names), EngineSpelling(operands=(part,), type=TEXT))
+        is_null = null_test(column_for(*wanted[part.name]))
+        return case_of([(is_null, constant(None, part.type))], part, part.type)
+
+    def compared(part: Scalar) -> Scalar:
+        """Rewrite a value that is only compared, and so needs no text.  Arithmetic turns equal floats into equal floats."""
+        if isinstance(part, Call) and part.name in _ARITHMETIC:
+            return _with_operands(part, lambda each: compared(each) if each.type.is_float else rewritten(each, with_text))
+        return part if isinstance(part, ColumnRef) else rewritten(part, with_text)
 
     def giving_texts(child: Relational) -> Relational:
         outputs = tuple([texts[name] for name in child.columns if name in texts])
@@ -55,12 +74,6 @@ def _passing(node: Node, outer: Mapping[str, dict[str, Output]], names: Iterator
     return with_children(with_own_scalars(node, lambda scalar: rewritten(scalar, with_text)), giving_texts)
 
 
-def _needs_text(node: exp.Expr) -> bool:
-    return isinstance(node, exp.Column) and has_unseen_spellings(type_of(node)) and not _is_only_compared(node)
-
-
-def _is_only_compared(node: exp.Expr) -> bool:
-    """Tell whether equal values give the same result at this place.  Arithmetic turns equal floats into equal floats."""
-    while isinstance(node.parent, exp.Anonymous) and node.parent.name in _ARITHMETIC and type_of(node).is_float:
-        node = node.parent
-    return isinstance(node.parent, _COMPARISONS)
+def _with_operands(node: Scalar, change: ChangeScalar) -> Scalar:
+    operands = list(map(change, node.operands))
+    return node if all(map(operator.is_, operands, node.operands)) else node.with_operands(operands)

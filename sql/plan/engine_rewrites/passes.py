@@ -2,8 +2,8 @@
 
 import itertools
 
-from dsdb.sql.bind.relational import Query
-from dsdb.sql.bind.rewriting import transformed
+from dsdb.sql.ir.relational import Query
+from dsdb.sql.ir.rewriting import transformed
 from dsdb.sql.plan.engine_rewrites.draws import draw_below, draw_beside, write_out_keys
 from dsdb.sql.plan.engine_rewrites.fences import fence_conditions
 from dsdb.sql.plan.engine_rewrites.input_order import keep_input_order

@@ -3,17 +3,17 @@
 Not here: the shares of conditions (`selectivity`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import pyarrow as pa
-from sqlglot import exp
 
-from dsdb.sql.bind.call_clauses import partition_of
-from dsdb.sql.bind.relational import group_keys
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.trees import find, find_all
+from dsdb.sql.ir.properties import window_calls
+from dsdb.sql.ir.relational import group_keys
+from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.select import LeafPlan
 from dsdb.sql.plan.estimates.index_statistics import index_statistics
@@ -87,31 +87,33 @@ class LeafEstimate:
         leaf = self._leaf
         tail = leaf.tail if leaf.partial is None else leaf.partial.tail
         if leaf.partial is not None and tail is None:
-            return self._groups(group_keys(leaf.partial.query.group))
+            return self._groups(_names_in(group_keys(leaf.partial.query.group)))
         if tail is None:
             return self.rows
         if tail.is_distinct:
-            return self._groups([exp.column(name) for name in leaf.shipped])
-        window = None if tail.first is None else find(tail.first, exp.Window)
-        if window is not None:
-            return self._groups(partition_of(window))
+            return self._groups(leaf.shipped)
+        if tail.first is not None and (windows := [each.over for each in window_calls(tail.first) if each.over is not None]):
+            return self._groups(_names_in(windows[0].partition))
         try:
             counts = [0 if node is None else _number(node, self._parameters) for node in (tail.limit, tail.offset)]
         except (SqlError, UnclearError):
             return self.rows
         return float(sum(counts)) if tail.limit is not None else self.rows
 
-    def _groups(self, expressions: Sequence[exp.Expr]) -> float:
+    def _groups(self, names: Iterable[str]) -> float:
         groups = 1.0
-        for expression in expressions:
-            for column in sorted({column.name for column in find_all(expression, exp.Column)}):
-                known = self._known(self._names.get(column))
-                # NULL is one more group.
-                groups *= (self.distinct(column) or self.rows / GROUP_ROWS) + (known is not None and known.null_share > 0)
+        for name in names:
+            known = self._known(self._names.get(name))
+            # NULL is one more group.
+            groups *= (self.distinct(name) or self.rows / GROUP_ROWS) + (known is not None and known.null_share > 0)
         return max(min(groups, self.rows), 1.0)
 
 
-def _number(node: exp.Expr, parameters: Sequence[Datum]) -> int:
+def _names_in(keys: Sequence[Scalar]) -> list[str]:
+    return [name for key in keys for name in sorted(column_names([key]))]
+
+
+def _number(node: Scalar, parameters: Sequence[Datum]) -> int:
     value = constant_value(node, parameters)
     return value if isinstance(value, int) else 0
 

@@ -9,13 +9,12 @@ Invariants:
 from collections.abc import Sequence
 
 import pyarrow as pa
-from sqlglot import exp
 
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.trees import find_all
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.statistics.distinct import DistinctValues
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, common_values, serialize_table
@@ -50,7 +49,7 @@ def _computed(table: TableStatistics, path: IndexPath) -> TableStatistics:
         # The sample is in key order: take rows at equal distances.
         sample = sample.take(pa.array([number * sample.num_rows // ROWS_MAX for number in range(ROWS_MAX)])).combine_chunks()
     nodes = [*path.predicate, *(expression for expression, _ in path.expressions)]
-    names = sorted({column.name for node in nodes for column in find_all(node, exp.Column)})
+    names = sorted(column_names(nodes))
     rows = list(zip(*[_datums(sample, path.inputs[name]) for name in names])) if names else [()] * sample.num_rows
     places = {name: at for at, name in enumerate(names)}
     tests = [compile_scalar(condition, places) for condition in path.predicate]

@@ -8,16 +8,30 @@ Not here: what this means for the whole table (`selectivity`).
 
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
+from functools import reduce
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant, type_of
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.trees import find, find_all
+from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.ir.rewriting import column_names, has_node
+from dsdb.sql.ir.scalars import (
+    And,
+    Cast,
+    ColumnRef,
+    Comparator,
+    Comparison,
+    InList,
+    IsNull,
+    Not,
+    Or,
+    Scalar,
+    call_of,
+    constant_of,
+    is_constant,
+)
 from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type, datums_to_arrow
@@ -48,7 +62,7 @@ class SampledRows:
             raise UnclearError(name)
         return self._rows.column(self.columns[name][0]).chunk(0)
 
-    def passing(self, condition: exp.Expr) -> pa.Array | None:
+    def passing(self, condition: Scalar) -> pa.Array | None:
         """Say of each row whether it passes a bound condition, or NULL.  Return None if that takes more than whole columns."""
         try:
             truth = self._truth(condition)
@@ -57,57 +71,56 @@ class SampledRows:
         except (UnclearError, pa.ArrowException, SqlError, ValueRangeError, KeyError, TypeError, OverflowError):
             return None
 
-    def _truth(self, node: exp.Expr) -> pa.Array:
+    def _truth(self, node: Scalar) -> pa.Array:
         match node:
-            case exp.And():
-                return pc.and_kleene(self._truth(node.this), self._truth(node.expression))
-            case exp.Or():
-                return pc.or_kleene(self._truth(node.this), self._truth(node.expression))
-            case exp.Not():
-                return pc.invert(self._truth(node.this))
-            case exp.Column():
+            case And():
+                return reduce(pc.and_kleene, map(self._truth, node.operands))
+            case Or():
+                return reduce(pc.or_kleene, map(self._truth, node.operands))
+            case Not():
+                return pc.invert(self._truth(node.operands[0]))
+            case ColumnRef():
                 return self.column(node.name)
-            case exp.Is() if isinstance(node.expression, exp.Null):
-                return pc.is_null(self._values(node.this))
-            case exp.In() if node.expressions:
-                values = [constant_value(item, self._parameters) for item in node.expressions]
-                present = datums_to_arrow(layout_column(0, type_of(node.this)), [value for value in values if value is not None])
-                return pc.is_in(self._values(node.this), value_set=present)
-        compare = _COMPARISONS.get(type(node))
-        if compare is not None:
-            return compare(self._values(node.this), self._values(node.expression))
+            case IsNull():
+                return pc.is_null(self._values(node.operands[0]))
+            case InList():
+                values = [constant_value(item, self._parameters) for item in node.operands[1:]]
+                present = datums_to_arrow(layout_column(0, node.operands[0].type), [value for value in values if value is not None])
+                return pc.is_in(self._values(node.operands[0]), value_set=present)
+            case Comparison() if node.operator in _COMPARISONS:
+                return _COMPARISONS[node.operator](*map(self._values, node.operands))
         if (call_of(node) or "").startswith("~~("):
-            text, pattern, *escape = arguments_of(node)
+            text, pattern, *escape = node.operands
             value = None if escape else constant_value(pattern, self._parameters)
             if isinstance(value, str):
                 return pc.match_like(self._values(text), value)
-        raise UnclearError(node.key)
+        raise UnclearError(type(node).__name__)
 
-    def _values(self, node: exp.Expr) -> pa.Array | pa.Scalar:
-        if type_of(node).has_key_bytes:
-            raise UnclearError(node.key)
-        if isinstance(node, exp.Column):
+    def _values(self, node: Scalar) -> pa.Array | pa.Scalar:
+        if node.type.has_key_bytes:
+            raise UnclearError(type(node).__name__)
+        if isinstance(node, ColumnRef):
             return self.column(node.name)
-        if find(node, exp.Column) is None:
-            value, layout = constant_value(node, self._parameters), layout_column(0, type_of(node))
+        if not has_node(node, ColumnRef):
+            value, layout = constant_value(node, self._parameters), layout_column(0, node.type)
             if isinstance(value, Decimal) and not value.is_finite():
-                raise UnclearError(node.key)
+                raise UnclearError(type(node).__name__)
             return pa.scalar(value) if layout.is_unbounded else datums_to_arrow(layout, [value])[0]
-        if isinstance(node, exp.Cast):
-            source, target = type_of(node.this), type_of(node)
+        if isinstance(node, Cast):
+            source, target = node.operands[0].type, node.type
             if (source.is_text and target.is_text) or source == target:
-                return self._values(node.this)
+                return self._values(node.operands[0])
             if (source.name, target.name) in _EXACT or (source.is_integer and (target.is_integer or target.is_float)):
-                return self._values(node.this).cast(arrow_type(layout_column(0, target)))
+                return self._values(node.operands[0]).cast(arrow_type(layout_column(0, target)))
             if source.is_numeric and target == NUMERIC and source != NUMERIC:
-                return self._values(node.this)
-        raise UnclearError(node.key)
+                return self._values(node.operands[0])
+        raise UnclearError(type(node).__name__)
 
-    def passing_share(self, condition: exp.Expr) -> float:
+    def passing_share(self, condition: Scalar) -> float:
         """Evaluate a condition on some rows; return the share that passes, at least half a row.  Raises UnclearError."""
         if not is_evaluable(condition) or not self.row_count:
-            raise UnclearError(condition.key)
-        names = sorted({column.name for column in find_all(condition, exp.Column)})
+            raise UnclearError(type(condition).__name__)
+        names = sorted(column_names([condition]))
         rows = min(FEW_ROWS, self.row_count)
         # The sample is in key order: take rows at equal distances.
         places = pa.array([number * self.row_count // rows for number in range(rows)])
@@ -120,20 +133,20 @@ class SampledRows:
         return max(passed, 0.5) / rows
 
 
-def constant_value(node: exp.Expr, parameters: Sequence[Datum]) -> Datum:
+def constant_value(node: Scalar, parameters: Sequence[Datum]) -> Datum:
     """Compute a bound expression without columns.  Raises UnclearError, SqlError."""
     if is_constant(node):
         return constant_of(node)
-    if find(node, exp.Column) is not None or not is_evaluable(node):
-        raise UnclearError(node.key)
+    if has_node(node, ColumnRef) or not is_evaluable(node):
+        raise UnclearError(type(node).__name__)
     return compile_scalar(node, {})((), parameters)
 
 
-_COMPARISONS: dict[type[exp.Expr], Callable[[pa.Array | pa.Scalar, pa.Array | pa.Scalar], pa.Array]] = {
-    exp.EQ: pc.equal,
-    exp.NEQ: pc.not_equal,
-    exp.LT: pc.less,
-    exp.LTE: pc.less_equal,
-    exp.GT: pc.greater,
-    exp.GTE: pc.greater_equal,
+_COMPARISONS: dict[Comparator, Callable[[pa.Array | pa.Scalar, pa.Array | pa.Scalar], pa.Array]] = {
+    Comparator.EQ: pc.equal,
+    Comparator.NE: pc.not_equal,
+    Comparator.LT: pc.less,
+    Comparator.LE: pc.less_equal,
+    Comparator.GT: pc.greater,
+    Comparator.GE: pc.greater_equal,
 }

@@ -22,20 +22,31 @@ from typing import Any, NamedTuple, TypeAlias
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column_of, conjuncts_of, constant_of, disjuncts_of, has_value, mark
-from dsdb.sql.bind.facts import OUTER_COLUMN
-from dsdb.sql.bind.relational import own_nodes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.scalars import (
+    And,
+    Comparator,
+    Comparison,
+    Constant,
+    InList,
+    Not,
+    Or,
+    Parameter,
+    Scalar,
+    call_of,
+    column_of,
+    comparison,
+    conjuncts_of,
+    disjuncts_of,
+)
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, constraint_of, values_for
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.assumptions import Assumptions, Measure, is_variable
 from dsdb.sql.plan.estimates.sampled import SampledRows, UnclearError
 from dsdb.sql.statistics.table import TableStatistics, has_histogram
-from dsdb.sql.types.sql_type import BOOL
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import field_name
 
@@ -64,14 +75,14 @@ DistinctOf: TypeAlias = Callable[[str], float | None]
 class _Tested(NamedTuple):
     """A condition.  passing: which sampled rows pass it; None if the sample cannot tell."""
 
-    node: exp.Expr
+    node: Scalar
     constraint: Constraint | None
     passing: pa.Array | None
 
     @property
     def is_joining(self) -> bool:
         """Whether it pins a column to that of an outer row."""
-        return self.constraint is not None and bool(self.constraint.values) and any(map(OUTER_COLUMN.is_on, self.constraint.operands))
+        return self.constraint is not None and bool(self.constraint.values) and any(map(_outer_column, self.constraint.operands))
 
     @property
     def is_pattern(self) -> bool:
@@ -98,7 +109,7 @@ class Selectivity:
         self._shares: dict[tuple[int, ...], float] = {}
         """Caches, by the ids of conditions.  `_tests` keeps these alive."""
 
-    def share(self, conditions: Sequence[exp.Expr], *, of_spans: bool = False) -> float:
+    def share(self, conditions: Sequence[Scalar], *, of_spans: bool = False) -> float:
         """Return the share of the rows that pass all of some conditions.  of_spans: a pattern counts only by its beginning."""
         tests = list(map(self._tested, conditions))
         tests = [each._replace(passing=None) if of_spans and each.is_pattern else each for each in tests]
@@ -130,7 +141,7 @@ class Selectivity:
 
     def items(self, array: Items) -> float:
         """Return the length of an array that pins a column."""
-        is_known = self._assumptions.knows(array.condition.expressions[1])
+        is_known = self._assumptions.knows(array.condition.operands[1])
         count = self._assumptions.peek(lambda parameters: len(values_for(array, parameters))) if is_known else None
         return ARRAY_ITEMS if count is None else max(count, 1)
 
@@ -139,7 +150,7 @@ class Selectivity:
         known = None if self._statistics is None else self._statistics.column(column_id)
         return None if known is None or known.distinct is None else max(known.distinct, 1.0)
 
-    def sampled(self, name: str, conditions: Sequence[exp.Expr]) -> pa.Array | None:
+    def sampled(self, name: str, conditions: Sequence[Scalar]) -> pa.Array | None:
         """Return a column's sampled values in the rows that pass some conditions, as far as the sample can tell; None if it lacks them."""
         if self._sample is None or name not in self._sample.columns:
             return None
@@ -158,10 +169,10 @@ class Selectivity:
         columns = {name: (field_name(each.column_id), each.type) for name, each in fields.items() if field_name(each.column_id) in names}
         return SampledRows(rows, columns, self._assumptions.values or ())
 
-    def _is_testable(self, node: exp.Expr) -> bool:
+    def _is_testable(self, node: Scalar) -> bool:
         return self._sample is not None and len(own_nodes(node)) <= _TESTED_NODES_MAX and self._assumptions.may_evaluate(node)
 
-    def _tested(self, node: exp.Expr) -> _Tested:
+    def _tested(self, node: Scalar) -> _Tested:
         if id(node) not in self._tests:
             passing = self._sample.passing(node) if self._sample is not None and self._is_testable(node) else None
             self._tests[id(node)] = _Tested(node, constraint_of(node, self._table, self._columns), passing)
@@ -192,19 +203,19 @@ class Selectivity:
     def _of_other(self, test: _Tested) -> float:
         node = test.node
         match node:
-            case exp.And():
+            case And():
                 return self._of_parts(conjuncts_of(node))
-            case exp.Or():
+            case Or():
                 branches = disjuncts_of(node)
                 shares = [self._of_parts(conjuncts_of(each)) for each in branches[:_PARTS_MAX]]
                 return 1 - math.pow(math.prod(1 - each for each in shares), len(branches) / len(shares))
-            case exp.NEQ() if self._statistics is not None:
-                equal = self._tested(mark(exp.EQ(this=copy_of(node.this), expression=copy_of(node.expression)), BOOL))
+            case Comparison(operator=Comparator.NE) if self._statistics is not None:
+                equal = self._tested(comparison(Comparator.EQ, *node.operands))
                 if equal.constraint is not None and equal.constraint.values:
                     return max(1 - self._null_share(equal.constraint.position) - self._of_group([equal]), 1 / self.rows)
         return self._counted(test) or guessed_share(node, self._distinct_of)
 
-    def _of_parts(self, conditions: Sequence[exp.Expr]) -> float:
+    def _of_parts(self, conditions: Sequence[Scalar]) -> float:
         """Multiply the shares of the parts of a condition, which is tested on the sample as a whole."""
         for node in conditions:
             self._tests.setdefault(id(node), _Tested(node, constraint_of(node, self._table, self._columns), None))
@@ -257,8 +268,12 @@ class Selectivity:
         if isinstance(value, Items):
             return self.items(value) * (EQUAL_SHARE if distinct is None else 1 / distinct)
         # In a join, the fewer values of one side are taken to be among those of the other.
-        outer = OUTER_COLUMN.get(constraint.operands[0]) if len(constraint.operands) == 1 else None
+        outer = _outer_column(constraint.operands[0]) if len(constraint.operands) == 1 else None
         return EQUAL_SHARE if distinct is None else (1 - null_share) / max(distinct, (outer and self._distinct_of(outer)) or 1.0)
+
+
+def _outer_column(node: Scalar) -> str | None:
+    return node.outer_column if isinstance(node, Parameter) else None
 
 
 def _by_interval(tests: Sequence[_Tested]) -> list[list[_Tested]]:
@@ -353,24 +368,24 @@ def _part_between(low: Any, value: Any, high: Any) -> float:
     return float(part) if 0 <= part <= 1 else 0.5
 
 
-def guessed_share(condition: exp.Expr, distinct_of: DistinctOf) -> float:
+def guessed_share(condition: Scalar, distinct_of: DistinctOf) -> float:
     """Return the share of any rows that pass a condition, by its form and the distinct values of its columns."""
-    if has_value(condition):
-        return float(constant_of(condition) is True)
+    if isinstance(condition, Constant):
+        return float(condition.value is True)
     match condition:
-        case exp.And():
+        case And():
             return math.prod(guessed_share(each, distinct_of) for each in conjuncts_of(condition))
-        case exp.Or():
+        case Or():
             return 1 - math.prod(1 - guessed_share(each, distinct_of) for each in disjuncts_of(condition))
-        case exp.Not():
-            return 1 - guessed_share(condition.this, distinct_of)
-        case exp.NEQ() | exp.NullSafeNEQ():
+        case Not():
+            return 1 - guessed_share(condition.operands[0], distinct_of)
+        case Comparison(operator=Comparator.NE | Comparator.DISTINCT):
             return 1 - EQUAL_SHARE
-        case exp.EQ() | exp.NullSafeEQ() | exp.In():
-            sides = [condition.this] if isinstance(condition, exp.In) else [condition.this, condition.expression]
-            names = [name for side in sides if (name := column_of(side) or OUTER_COLUMN.get(side))]
+        case Comparison(operator=Comparator.EQ | Comparator.NOT_DISTINCT) | InList():
+            sides = condition.operands[:1] if isinstance(condition, InList) else condition.operands
+            names = [name for side in sides if (name := column_of(side) or _outer_column(side))]
             distinct = max(filter(None, map(distinct_of, names)), default=1 / EQUAL_SHARE)
-            return min(max(len(condition.expressions), 1) / distinct, 0.5 if condition.expressions else 1.0)
+            return min((len(condition.operands) - 1) / distinct, 0.5 if isinstance(condition, InList) else 1.0)
     return OTHER_SHARE
 
 

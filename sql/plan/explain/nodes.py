@@ -13,11 +13,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import dsdb.sql.plan.operators as ops
-from dsdb.sql.bind.bound import Scalar, routine_of
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.catalog.descriptors import IndexDescriptor
+from dsdb.sql.ir.scalars import Scalar, SortKey, routine_of
 from dsdb.sql.plan.access.index_paths import index_paths
-from dsdb.sql.plan.estimates.estimate import StatisticsOf, nothing_known
+from dsdb.sql.plan.estimates.estimate import nothing_known
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.formats import Counts, Node
 from dsdb.sql.plan.explain.scalars import Parameters, ScalarPrinter, joined_by_and
 from dsdb.sql.plan.explain.stages import StageLines, unusable_indexes
@@ -275,7 +276,7 @@ class Describer:
     def _window(self, window: ops.Window, parameters: Parameters) -> Node:
         node = self._above("WindowAgg", [window.source], parameters)
         printer = self._printer(node, parameters)
-        self._columns |= {name: f"{printer.text(call.this)} OVER (?)" for name, call in zip(window.columns[::-1], window.calls[::-1])}
+        self._columns |= {name: f"{printer.text(call)} OVER (?)" for name, call in zip(window.columns[::-1], window.calls[::-1])}
         printer.name_subplans(window.calls)
         return self._with_keys(self._with_keys(node, "Partition Key", window.partition, parameters), "Sort Key", window.order, parameters)
 
@@ -283,8 +284,8 @@ class Describer:
         facts = {"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"}
         return self._above("Custom Scan (Engine)", [step.source], parameters, facts)
 
-    def _with_keys(self, node: Node, name: str, keys: Sequence[Scalar], parameters: Parameters) -> Node:
-        node.details |= {name: list(map(self._printer(node, parameters).text, keys))} if keys else {}
+    def _with_keys(self, node: Node, name: str, keys: Sequence[Scalar | SortKey], parameters: Parameters) -> Node:
+        node.details |= {name: list(map(self._printer(node, parameters).key, keys))} if keys else {}
         return node
 
     def _sort(self, sort: ops.Sort, parameters: Parameters) -> Node:

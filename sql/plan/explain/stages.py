@@ -18,10 +18,7 @@ from typing import Any, assert_never
 
 import msgspec
 
-from dsdb.sql.bind.bound import Scalar
-from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.bind.queries.change_functions import with_change
-from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.stored.printer import expression_text
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
@@ -29,13 +26,17 @@ from dsdb.sql.catalog.released.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.system_tables import virtual_schema
+from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.partial import Partitioning
 from dsdb.sql.plan.engine.partition_groups import PartitionGroup
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf, nothing_known
+from dsdb.sql.plan.estimates.estimate import estimate_leaf, nothing_known
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.stages import INPUT, gateway_sql, view_sql
 from dsdb.sql.plan.runs.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf

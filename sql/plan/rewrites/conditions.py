@@ -3,41 +3,40 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import (
-    arguments_of,
-    balanced,
-    branches_of,
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.properties import has_volatile, is_same
+from dsdb.sql.ir.relational import Relational, Select, SubQuery, TableInput
+from dsdb.sql.ir.rewriting import column_names, has_query, rewritten
+from dsdb.sql.ir.scalars import (
+    And,
+    Case,
+    Coalesce,
+    ColumnRef,
+    Comparator,
+    Comparison,
+    Constant,
+    Not,
+    Or,
+    Scalar,
     case_of,
+    comparison,
     conjunction,
     conjuncts_of,
+    connected,
     constant,
-    constant_of,
     disjuncts_of,
-    else_of,
-    has_value,
-    is_typed,
-    mark,
-    nullable_of,
-    type_of,
+    negated,
 )
-from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.relational import Relational, Select, SubQuery, TableInput
-from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, rewritten
-from dsdb.sql.bind.scalars.conditions import negated
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.rewrites.context import Context, changed
 from dsdb.sql.types.sql_type import BOOL
 
 BRANCHES_MAX = 64
 """Longest OR, in branches, from which conditions are derived."""
-_PAIRS: Sequence[tuple[type[exp.Expr], type[exp.Expr]]] = (
-    (exp.EQ, exp.NEQ),
-    (exp.LT, exp.GTE),
-    (exp.GT, exp.LTE),
-    (exp.NullSafeEQ, exp.NullSafeNEQ),
+_PAIRS: Sequence[tuple[Comparator, Comparator]] = (
+    (Comparator.EQ, Comparator.NE),
+    (Comparator.LT, Comparator.GE),
+    (Comparator.GT, Comparator.LE),
+    (Comparator.NOT_DISTINCT, Comparator.DISTINCT),
 )
 _OPPOSITES = dict([*_PAIRS, *[(other, one) for one, other in _PAIRS]])
 
@@ -49,7 +48,7 @@ def fold_known_values(node: Relational, context: Context) -> Relational:
     WHERE user_id = coalesce($1, user_id)     the same
     """
 
-    def fold(conditions: list[exp.Expr]) -> list[exp.Expr]:
+    def fold(conditions: list[Scalar]) -> list[Scalar]:
         kept = _decided(conditions, context, decisive=False)
         return [part for each in kept for part in conjuncts_of(each)]
 
@@ -58,60 +57,53 @@ def fold_known_values(node: Relational, context: Context) -> Relational:
     return context.with_conditions(node, fold)
 
 
-def _decided(operands: Sequence[exp.Expr], context: Context, *, decisive: bool) -> list[exp.Expr]:
+def _decided(operands: Sequence[Scalar], context: Context, *, decisive: bool) -> list[Scalar]:
     """Fold the operands of AND, or of OR if true is decisive.  Return those that still count."""
     kept = []
     for operand in operands:
         folded = _folded(operand, context)
-        if has_value(folded) and constant_of(folded) is decisive:
+        if isinstance(folded, Constant) and folded.value is decisive:
             return [folded]
-        if not has_value(folded) or constant_of(folded) is None:
+        if not isinstance(folded, Constant) or folded.value is None:
             kept.append(folded)
     return kept
 
 
-def _folded(condition: exp.Expr, context: Context) -> exp.Expr:
-    def fold(node: exp.Expr) -> exp.Expr | None:
-        if has_value(node) or isinstance(node, SubQuery | exp.Column):
+def _folded(condition: Scalar, context: Context) -> Scalar:
+    def fold(node: Scalar) -> Scalar | None:
+        if isinstance(node, Constant | SubQuery | ColumnRef):
             return node
-        if is_typed(node) and type_of(node) == BOOL and context.knows(node):
+        if node.type == BOOL and context.knows(node):
             value = compile_scalar(node, {})
             # The tuple tells NULL from a failure.
             found = context.assumptions.observe(lambda parameters: (value((), parameters),))
             return node if found is None else constant(found[0], BOOL)
-        if isinstance(node, exp.And | exp.Or):
-            is_or = isinstance(node, exp.Or)
+        if isinstance(node, And | Or):
+            is_or = isinstance(node, Or)
             old = disjuncts_of(node) if is_or else conjuncts_of(node)
             new = _decided(old, context, decisive=is_or)
             if len(new) == len(old) and all(one is other for one, other in zip(new, old)):
                 return node
-            return balanced(exp.Or if is_or else exp.And, list(map(copy_of, new))) if new else constant(not is_or, BOOL)
-        chosen = (
-            _of_case(node, context)
-            if isinstance(node, exp.Case)
-            else _of_coalesce(node, context)
-            if isinstance(node, exp.Coalesce)
-            else None
-        )
-        return copy_of(_folded(chosen, context)) if chosen is not None and type_of(chosen) == type_of(node) else None
+            return connected(Or if is_or else And, new) if new else constant(not is_or, BOOL)
+        chosen = _of_case(node, context) if isinstance(node, Case) else _of_coalesce(node, context) if isinstance(node, Coalesce) else None
+        return _folded(chosen, context) if chosen is not None and chosen.type == node.type else None
 
     return rewritten(condition, fold)
 
 
-def _of_case(node: exp.Expr, context: Context) -> exp.Expr | None:
+def _of_case(node: Case, context: Context) -> Scalar | None:
     """Return what is left of a CASE whose first condition is known; None for another."""
-    (when, value), *others = branches_of(node)
-    if not (has_value(when) or context.knows(when)) or not has_value(when := _folded(when, context)):
+    (when, value), *others = node.branches
+    if not (isinstance(when, Constant) or context.knows(when)) or not isinstance(when := _folded(when, context), Constant):
         return None
-    if constant_of(when):
+    if when.value:
         return value
-    rest = [(copy_of(condition), copy_of(result)) for condition, result in others]
-    return case_of(rest, copy_of(else_of(node)), type_of(node)) if rest else else_of(node)
+    return case_of(others, node.default, node.type) if others else node.default
 
 
-def _of_coalesce(node: exp.Expr, context: Context) -> exp.Expr | None:
+def _of_coalesce(node: Coalesce, context: Context) -> Scalar | None:
     """Return the operand that a COALESCE of a known value and a column gives; None for another."""
-    first, *others = arguments_of(node)
+    first, *others = node.operands
     if len(others) != 1 or not context.knows(first) or context.knows(node):
         return None
     value = compile_scalar(first, {})
@@ -127,29 +119,26 @@ def normalise_conditions(node: Relational, context: Context) -> Relational:
     return context.with_conditions(node, lambda conditions: [part for each in conditions for part in conjuncts_of(normal_form(each))])
 
 
-def normal_form(node: exp.Expr, *, is_negated: bool = False) -> exp.Expr:
+def normal_form(node: Scalar, *, is_negated: bool = False) -> Scalar:
     """Return a condition that is true exactly if a node is true, or if it is false.  It may be false where the node is NULL."""
-    if isinstance(node, exp.Not):
-        inner = normal_form(node.this, is_negated=not is_negated)
-        return node if not is_negated and isinstance(inner, exp.Not) and inner == node else inner
-    if isinstance(node, exp.And | exp.Or):
-        old = conjuncts_of(node) if isinstance(node, exp.And) else disjuncts_of(node)
+    if isinstance(node, Not):
+        inner = normal_form(node.operands[0], is_negated=not is_negated)
+        return node if not is_negated and isinstance(inner, Not) and inner == node else inner
+    if isinstance(node, And | Or):
+        old = conjuncts_of(node) if isinstance(node, And) else disjuncts_of(node)
         new = [normal_form(each, is_negated=is_negated) for each in old]
         if all(one is other for one, other in zip(new, old)):
             return node
-        return balanced(exp.And if isinstance(node, exp.And) != is_negated else exp.Or, list(map(copy_of, new)))
-    if type(node) not in _OPPOSITES:
-        return negated(copy_of(node)) if is_negated else node
-    class_ = _OPPOSITES[type(node)] if is_negated else type(node)
-    for subject, other in ((node.this, node.expression), (node.expression, node.this)):
-        if has_value(other) and constant_of(other) is not None:
-            class_ = exp.EQ if class_ is exp.NullSafeEQ else class_
-            if class_ in (exp.EQ, exp.NEQ) and type_of(subject) == BOOL and not has_value(subject):
-                return normal_form(subject, is_negated=constant_of(other) is (class_ is exp.NEQ))
-    if class_ is type(node):
-        return node
-    is_nullable = nullable_of(node.this) or nullable_of(node.expression)
-    return mark(class_(this=copy_of(node.this), expression=copy_of(node.expression)), BOOL, nullable=is_nullable)
+        return connected(And if isinstance(node, And) != is_negated else Or, new)
+    if not isinstance(node, Comparison):
+        return negated(node) if is_negated else node
+    comparator, (left, right) = _OPPOSITES[node.operator] if is_negated else node.operator, node.operands
+    for subject, other in ((left, right), (right, left)):
+        if isinstance(other, Constant) and other.value is not None:
+            comparator = Comparator.EQ if comparator is Comparator.NOT_DISTINCT else comparator
+            if comparator in (Comparator.EQ, Comparator.NE) and subject.type == BOOL and not isinstance(subject, Constant):
+                return normal_form(subject, is_negated=other.value is (comparator is Comparator.NE))
+    return node if comparator is node.operator else comparison(comparator, left, right)
 
 
 def derive_from_disjunctions(node: Relational, context: Context) -> Relational:
@@ -164,32 +153,37 @@ def derive_from_disjunctions(node: Relational, context: Context) -> Relational:
     return node if where is node.where else replace(node, where=where)
 
 
-def _derived(condition: exp.Expr, items: Sequence[frozenset[str]]) -> Iterator[exp.Expr]:
+def _derived(condition: Scalar, items: Sequence[frozenset[str]]) -> Iterator[Scalar]:
     if not 2 <= len(branches := disjuncts_of(condition)) <= BRANCHES_MAX:
         return
     parts = [[part for part in conjuncts_of(branch) if _is_plain(part)] for branch in branches]
     common = [part for part in parts[0] if all(any(is_same(part, other, may_miss=True) for other in rest) for rest in parts[1:])]
-    yield from map(copy_of, common)
+    yield from map(with_new_parts, common)
     count = sum(len(conjuncts_of(branch)) for branch in branches)
     for names in items:
         own = [[part for part in branch if column_names([part]) <= names] for branch in parts]
         # An OR of one item alone would only be repeated.
         if sum(map(len, own)) < count and all(own) and not all(any(part is known for known in common) for part in own[0]):
-            yield balanced(exp.Or, [side for branch in own if (side := conjunction(list(map(copy_of, branch)))) is not None])
+            yield connected(Or, [side for branch in own if (side := conjunction(branch)) is not None])
 
 
-def weakened(condition: exp.Expr, is_usable: Callable[[exp.Expr], bool]) -> exp.Expr | None:
+def with_new_parts(condition: Scalar) -> Scalar:
+    """Return an equal condition whose conjuncts and branches are new objects.  Spans and estimates tell conditions apart by identity."""
+    return condition.with_operands(list(map(with_new_parts, condition.operands)) if isinstance(condition, And | Or) else condition.operands)
+
+
+def weakened(condition: Scalar, is_usable: Callable[[Scalar], bool]) -> Scalar | None:
     """Return the OR of the usable conjuncts of each branch of an OR, which follows from it; None if a branch has none."""
     if not 2 <= len(branches := disjuncts_of(condition)) <= BRANCHES_MAX:
         return None
     kept = []
     for branch in branches:
         parts = [part if _is_plain(part) and is_usable(part) else weakened(part, is_usable) for part in conjuncts_of(branch)]
-        if (side := conjunction([copy_of(part) for part in parts if part is not None])) is None:
+        if (side := conjunction([part for part in parts if part is not None])) is None:
             return None
         kept.append(side)
-    return balanced(exp.Or, kept)
+    return connected(Or, kept)
 
 
-def _is_plain(part: exp.Expr) -> bool:
+def _is_plain(part: Scalar) -> bool:
     return not has_query(part) and not has_volatile(part) and bool(column_names([part]))

@@ -7,17 +7,16 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TypeAlias
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import Block, CommonTable, Item, JoinSide, Relational, Select, TableInput, own_nodes
-from dsdb.sql.bind.rewriting import Tree, columns_in, find_relations, has_effects, has_volatile, reads_session
+from dsdb.sql.ir.properties import has_effects, has_volatile, reads_session
+from dsdb.sql.ir.relational import Block, CommonTable, Item, JoinSide, Relational, Select, TableInput, own_nodes
+from dsdb.sql.ir.rewriting import Tree, columns_in, find_relations
+from dsdb.sql.ir.scalars import ColumnRef, Scalar, conjunction, conjuncts_of, constant
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
-Change: TypeAlias = Callable[[list[exp.Expr]], list[exp.Expr]]
+Change: TypeAlias = Callable[[list[Scalar]], list[Scalar]]
 """Returns conjuncts that are all true for the same rows as the given ones."""
 
 
@@ -42,7 +41,7 @@ class Context:
     def types(self) -> dict[str, SqlType]:
         """The types of the named columns and of all outputs."""
         outputs = [output for block in find_relations(self._tree, Select) for output in block.outputs]
-        return {name: type_of(value) for name, value in [*columns_in([self._tree]).items(), *outputs]}
+        return {name: value.type for name, value in [*columns_in([self._tree]).items(), *outputs]}
 
     @cached_property
     def _uses(self) -> Counter[str]:
@@ -66,10 +65,10 @@ class Context:
         self.names = {**self.names, **{new: self.names[name] for name, new in names.items() if name in self.names}}
         return names
 
-    def knows(self, node: exp.Expr) -> bool:
+    def knows(self, node: Scalar) -> bool:
         """Tell whether a scalar has one value in the whole run, which a rule may compute."""
         nodes = own_nodes(node)
-        if exp.Column in map(type, nodes) or (self.has_effects and any(map(reads_session, nodes))):
+        if ColumnRef in map(type, nodes) or (self.has_effects and any(map(reads_session, nodes))):
             return False
         return self.assumptions.knows(node)
 
@@ -113,11 +112,11 @@ def preserved_items(select: Select) -> list[Item]:
 
 def group_columns(select: Select) -> set[str]:
     """Return the keys of a GROUP BY without grouping sets."""
-    keys = [key.name for key in select.group if isinstance(key, exp.Column)]
+    keys = [key.name for key in select.group if isinstance(key, ColumnRef)]
     return set(keys) if len(keys) == len(select.group) else set()
 
 
-def changed(condition: exp.Expr | None, change: Change) -> exp.Expr | None:
+def changed(condition: Scalar | None, change: Change) -> Scalar | None:
     """Return a condition with its conjuncts replaced; the condition itself if they all stay."""
     if condition is None:
         return None

@@ -6,16 +6,28 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import balanced, conjuncts_of, constant, constant_of, disjuncts_of, has_value, type_of
-from dsdb.sql.bind.implication import MIRRORED
-from dsdb.sql.bind.queries.outer_aggregates import is_grouped
-from dsdb.sql.bind.relational import Compound, Derived, JoinSide, Relational, Select, SetOperator, TableInput, ValuesList
-from dsdb.sql.bind.rewriting import columns_in, has_effects, has_volatile
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, pair_key
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.evaluate import compile_scalar, pair_key
+from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped
+from dsdb.sql.ir.relational import Compound, Derived, JoinSide, Relational, Select, SetOperator, TableInput, ValuesList
+from dsdb.sql.ir.rewriting import columns_in
+from dsdb.sql.ir.scalars import (
+    MIRRORED,
+    Cast,
+    ColumnRef,
+    Comparator,
+    Comparison,
+    Constant,
+    InList,
+    IsNull,
+    Not,
+    Or,
+    Scalar,
+    conjuncts_of,
+    connected,
+    constant,
+    disjuncts_of,
+)
 from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, preserved_items
 from dsdb.sql.types.key_forms import keeps_order
 from dsdb.sql.types.sql_type import BOOL, SqlType
@@ -26,27 +38,27 @@ BRANCHES_MAX = 4
 VALUES_MAX = 16
 """Longest IN that is compared with other conditions, which each run of the plan repeats."""
 
-_COMPARE: Mapping[type[exp.Expr], Callable[[Any, Any], bool]] = {
-    exp.EQ: operator.eq,
-    exp.NEQ: operator.ne,
-    exp.LT: operator.lt,
-    exp.LTE: operator.le,
-    exp.GT: operator.gt,
-    exp.GTE: operator.ge,
+_COMPARE: Mapping[Comparator, Callable[[Any, Any], bool]] = {
+    Comparator.EQ: operator.eq,
+    Comparator.NE: operator.ne,
+    Comparator.LT: operator.lt,
+    Comparator.LE: operator.le,
+    Comparator.GT: operator.gt,
+    Comparator.GE: operator.ge,
 }
 _Value: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Any]
 
 
 class _Test(NamedTuple):
-    """`subject class_ operand`, for one of some known operands.  The class `Is` stands for IS NULL, and `Not` for IS NOT NULL.
+    """`subject comparator operand`, for one of some known operands.  NOT_DISTINCT without any is IS NULL, and DISTINCT is IS NOT NULL.
 
     column: the name of the subject's column, and the subject's type if that compares by a key.
     """
 
     column: tuple[str, SqlType | None]
-    subject: exp.Expr
-    class_: type[exp.Expr]
-    operands: Sequence[exp.Expr]
+    subject: Scalar
+    comparator: Comparator
+    operands: Sequence[Scalar]
 
 
 def rule_out_contradictions(node: Relational, context: Context) -> Relational:
@@ -64,9 +76,9 @@ def rule_out_contradictions(node: Relational, context: Context) -> Relational:
     return node if where is node.where else replace(node, where=where)
 
 
-def _possible(conditions: list[exp.Expr], given: Sequence[_Test], context: Context) -> list[exp.Expr]:
+def _possible(conditions: list[Scalar], given: Sequence[_Test], context: Context) -> list[Scalar]:
     """Return conjuncts without their impossible parts.  given: tests that all rows have passed before."""
-    if len(conditions) == 1 and not given and not isinstance(conditions[0], exp.Or):
+    if len(conditions) == 1 and not given and not isinstance(conditions[0], Or):
         return conditions
     own = [_test_of(each, context) for each in conditions]
     tests = [*given, *filter(None, own)]
@@ -83,73 +95,75 @@ def _possible(conditions: list[exp.Expr], given: Sequence[_Test], context: Conte
     return [*[each for each, test in zip(conditions, own) if test], *[part for each in left for part in conjuncts_of(each)]]
 
 
-def _possible_branches(condition: exp.Expr, given: Sequence[_Test], context: Context) -> exp.Expr:
-    if not isinstance(condition, exp.Or) or len(old := disjuncts_of(condition)) > BRANCHES_MAX or has_volatile(condition):
+def _possible_branches(condition: Scalar, given: Sequence[_Test], context: Context) -> Scalar:
+    if not isinstance(condition, Or) or len(old := disjuncts_of(condition)) > BRANCHES_MAX or has_volatile(condition):
         return condition
     new = [changed(each, partial(_possible, given=given, context=context)) for each in old]
     if all(one is other for one, other in zip(new, old)):
         return condition
-    kept = [copy_of(each) for each in new if each is not None and not _is_false(each)]
-    return balanced(exp.Or, kept) if kept else constant(False, BOOL)
+    kept = [each for each in new if each is not None and not _is_false(each)]
+    return connected(Or, kept) if kept else constant(False, BOOL)
 
 
-def _test_of(condition: exp.Expr, context: Context) -> _Test | None:
+def _test_of(condition: Scalar, context: Context) -> _Test | None:
     """Read a condition in the normal form as a test; None if it is another."""
 
-    def test(subject: exp.Expr, class_: type[exp.Expr], *operands: exp.Expr) -> _Test | None:
+    def test(subject: Scalar, comparator: Comparator, *operands: Scalar) -> _Test | None:
         named = subject
-        while isinstance(named, exp.Cast) and keeps_order(type_of(named.this), type_of(named)):
-            named = named.this
-        if not isinstance(named, exp.Column) or not all(map(context.knows, operands)):
+        while isinstance(named, Cast) and keeps_order(named.operands[0].type, named.type):
+            named = named.operands[0]
+        if not isinstance(named, ColumnRef) or not all(map(context.knows, operands)):
             return None
-        has_key = comparison_key(type_of(subject)) is not None
+        has_key = comparison_key(subject.type) is not None
         if not has_key and any(pair_key(subject, each) for each in operands):
             return None
-        return _Test((named.name, type_of(subject) if has_key else None), subject, class_, operands)
+        return _Test((named.name, subject.type if has_key else None), subject, comparator, operands)
 
     match condition:
-        case exp.Column():
-            return test(condition, exp.EQ, constant(True, BOOL))
-        case exp.Not(this=exp.Column()):
-            return test(condition.this, exp.EQ, constant(False, BOOL))
-        case exp.Is() if not type_of(condition.this).is_row:
-            return test(condition.this, exp.Is)
-        case exp.Not(this=exp.Is()) if not type_of(condition.this.this).is_row:
-            return test(condition.this.this, exp.Not)
-        case exp.In() if len(condition.expressions) <= VALUES_MAX:
-            return test(condition.this, exp.EQ, *condition.expressions)
-    if (class_ := type(condition)) not in _COMPARE:
-        return None
-    return test(condition.this, class_, condition.expression) or test(condition.expression, MIRRORED.get(class_, class_), condition.this)
+        case Comparison(operator=comparator, operands=(left, right)) if comparator in _COMPARE:
+            return test(left, comparator, right) or test(right, MIRRORED.get(comparator, comparator), left)
+        case ColumnRef():
+            return test(condition, Comparator.EQ, constant(True, BOOL))
+        case Not(operands=(ColumnRef() as subject,)):
+            return test(subject, Comparator.EQ, constant(False, BOOL))
+        case IsNull(operands=(tested,)) if not tested.type.is_row:
+            return test(tested, Comparator.NOT_DISTINCT)
+        case Not(operands=(IsNull(operands=(tested,)),)) if not tested.type.is_row:
+            return test(tested, Comparator.DISTINCT)
+        case InList(operands=(tested, *items)) if len(items) <= VALUES_MAX:
+            return test(tested, Comparator.EQ, *items)
+    return None
 
 
 def _contradict(tests: Sequence[_Test], context: Context) -> bool:
     """Tell whether no value passes all tests of a column in this run, and assume the same of later runs."""
-    nulls = sum(test.class_ is exp.Is for test in tests)
+    nulls = sum(test.comparator is Comparator.NOT_DISTINCT for test in tests)
     if nulls:
         return nulls < len(tests)
     tests = [test for test in tests if test.operands]
-    classes = {test.class_ for test in tests}
-    if len(tests) < 2 or not (exp.EQ in classes or (classes & {exp.LT, exp.LTE} and classes & {exp.GT, exp.GTE})):
+    used = {test.comparator for test in tests}
+    if len(tests) < 2 or not (Comparator.EQ in used or (used & {Comparator.LT, Comparator.LE} and used & {Comparator.GT, Comparator.GE})):
         return False
-    key = comparison_key(type_of(tests[0].subject))
-    compiled = [(test.class_, [compile_scalar(each, {}) for each in test.operands]) for test in tests]
+    key = comparison_key(tests[0].subject.type)
+    compiled = [(test.comparator, [compile_scalar(each, {}) for each in test.operands]) for test in tests]
     return context.assumptions.observe(partial(_are_exclusive, compiled, key)) is True
 
 
-def _are_exclusive(tests: Sequence[tuple[type[exp.Expr], Sequence[_Value]]], key: Any, parameters: Sequence[Datum]) -> bool:
+def _are_exclusive(tests: Sequence[tuple[Comparator, Sequence[_Value]]], key: Any, parameters: Sequence[Datum]) -> bool:
     known = []
-    for class_, operands in tests:
+    for comparator, operands in tests:
         values = [value for operand in operands if (value := operand((), parameters)) is not None]
         if not values:
             return True
-        known.append((class_, values if key is None else list(map(key, values))))
-    for class_, candidates in known:
-        if class_ is exp.EQ:
+        known.append((comparator, values if key is None else list(map(key, values))))
+    for comparator, candidates in known:
+        if comparator is Comparator.EQ:
             return not any(all(any(_COMPARE[other](each, value) for value in values) for other, values in known) for each in candidates)
     for lower, (least,) in known:
-        for upper, (most,) in known if lower in (exp.GT, exp.GTE) else ():
-            if upper in (exp.LT, exp.LTE) and (least > most if (lower, upper) == (exp.GTE, exp.LTE) else least >= most):
+        for upper, (most,) in known if lower in (Comparator.GT, Comparator.GE) else ():
+            if upper in (Comparator.LT, Comparator.LE) and (
+                least > most if (lower, upper) == (Comparator.GE, Comparator.LE) else least >= most
+            ):
                 return True
     return False
 
@@ -164,7 +178,7 @@ def remove_empty_joins(node: Relational, context: Context) -> Relational:
     rows, rest = node.only_rows(()), replace(node, first=None, joins=(), where=None)
     if has_volatile(rows) or has_effects(rows):
         return node
-    types = context.types if node.is_star else {name: type_of(each) for name, each in columns_in([rest]).items()}
+    types = context.types if node.is_star else {name: each.type for name, each in columns_in([rest]).items()}
     columns = {name: types[name] for name in node.item_columns if name in types}
     if node.is_star and len(columns) < len(node.item_columns):
         return node
@@ -201,5 +215,5 @@ def _is_empty(node: Relational, context: Context) -> bool:
     return False
 
 
-def _is_false(condition: exp.Expr) -> bool:
-    return has_value(condition) and constant_of(condition) is not True
+def _is_false(condition: Scalar) -> bool:
+    return isinstance(condition, Constant) and condition.value is not True

@@ -3,10 +3,9 @@
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import (
+from dsdb.sql.ir.relational import (
     Block,
     CommonTable,
     CteReference,
@@ -19,8 +18,8 @@ from dsdb.sql.bind.relational import (
     TableInput,
     ValuesList,
 )
-from dsdb.sql.bind.rewriting import find_relations, relations_in, rewritten, transformed, with_own_scalars
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.rewriting import find_relations, relations_in, rewritten, transformed, with_own_scalars
+from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.plan.rewrites.context import Context
 
 _NAMED = (TableInput, CteReference, CommonTable, Derived, Expansion, ValuesList)
@@ -42,14 +41,12 @@ def copied(query: Query, context: Context) -> Query:
     defined = [name for node in nodes for name in (*node.columns, *([node.name] if isinstance(node, _NAMED) else ()))]
     names = context.renamed(dict.fromkeys(defined))
 
-    def column(part: exp.Expr) -> exp.Expr | None:
-        if not isinstance(part, exp.Column) or part.name not in names:
+    def column(part: Scalar) -> Scalar | None:
+        if not isinstance(part, ColumnRef) or part.name not in names:
             return part if isinstance(part, SubQuery) else None
-        new = copy_of(part)
-        new.this.set("this", names[part.name])
-        return new
+        return msgspec.structs.replace(part, name=names[part.name])
 
-    def scalar(value: exp.Expr) -> exp.Expr:
+    def scalar(value: Scalar) -> Scalar:
         return rewritten(value, column)
 
     def relation(node: Relational) -> Relational:

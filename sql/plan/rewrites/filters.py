@@ -4,45 +4,39 @@ from collections.abc import Sequence, Set
 from dataclasses import replace
 from functools import partial
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column, column_for, column_of, conjunction, conjuncts_of, has_value, mark, null_test, type_of
-from dsdb.sql.bind.call_clauses import partition_of
-from dsdb.sql.bind.implication import rejects_null
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.from_clause import push_down
-from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.queries.outer_aggregates import is_grouped
-from dsdb.sql.bind.queries.row_security import is_harmless
-from dsdb.sql.bind.relational import (
-    Compound,
-    Derived,
-    Item,
-    Join,
-    JoinSide,
-    Quantified,
-    Query,
-    Relational,
-    Select,
-    SetOperator,
-    TableInput,
-    own_nodes,
-)
-from dsdb.sql.bind.rewriting import (
-    column_names,
-    columns_in,
+from dsdb.sql.bind.stored.reading import own_columns, stored_tree
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.ir.implication import rejects_null
+from dsdb.sql.ir.properties import (
+    group_aggregates,
     has_effects,
-    has_query,
     has_unseen_spellings,
     has_volatile,
-    has_window,
-    with_columns,
+    is_grouped,
+    is_harmless,
+    is_same,
+    window_calls,
 )
-from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.bind.scalars.conditions import negated
-from dsdb.sql.bind.stored.reading import stored_tree
-from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.parse.trees import copy_of, find_all
+from dsdb.sql.ir.relational import Compound, Derived, Item, Join, JoinSide, Quantified, Query, Relational, Select, SetOperator, TableInput
+from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, with_columns
+from dsdb.sql.ir.scalars import (
+    ColumnRef,
+    Comparator,
+    Comparison,
+    Constant,
+    Parameter,
+    Scalar,
+    column,
+    column_for,
+    column_of,
+    comparison,
+    conjunction,
+    conjuncts_of,
+    negated,
+    null_test,
+)
 from dsdb.sql.plan.rewrites.conditions import weakened
 from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, preserved_items
 from dsdb.sql.types.sql_type import BOOL, SqlType
@@ -67,7 +61,7 @@ def make_joins_inner(node: Relational, context: Context) -> Relational:
     return node if all(new.side is old.side for new, old in zip(joins, node.joins)) else replace(node, joins=tuple(joins))
 
 
-def rejects_nulls(condition: exp.Expr, names: Set[str]) -> bool:
+def rejects_nulls(condition: Scalar, names: Set[str]) -> bool:
     """Tell whether a condition is never true for a row in which all of some columns are NULL."""
     return rejects_null(condition, lambda node: column_of(node) in names)
 
@@ -83,14 +77,21 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     certain = [*conjuncts_of(node.where), *[each for join in node.joins if join.side is JoinSide.INNER for each in conjuncts_of(join.on)]]
     certain += [each for table in tables for each in context.sources[table.name].filters]
     own, select = set(node.item_columns), node
-    values = {side.name: other for each in certain for side, other in _equated(each) if side.name in own and _is_plain_value(other)}
+    values: dict[str, Scalar] = {
+        side.name: other
+        for each in certain
+        for side, other in _equated(each)
+        if side.name in own and isinstance(other, Constant | Parameter)
+    }
 
-    def replaced(conditions: list[exp.Expr], names: Set[str], learnt: dict[str, exp.Expr]) -> list[exp.Expr]:
+    def replaced(conditions: list[Scalar], names: Set[str], learnt: dict[str, Scalar]) -> list[Scalar]:
         for at, condition in enumerate(conditions):
             for known, other in _equated(condition):
-                is_new = column_of(other) in names and other.name not in values
-                if is_new and known.name in values and _have_one_equality(type_of(known), type_of(other)):
-                    conditions[at] = mark(exp.EQ(this=copy_of(other), expression=copy_of(values[known.name])), BOOL)
+                if not isinstance(other, ColumnRef) or other.name not in names or other.name in values:
+                    continue
+                if known.name in values and _have_one_equality(known.type, other.type):
+                    # The column may wrongly claim NOT NULL above an outer join.
+                    conditions[at] = comparison(Comparator.EQ, other, values[known.name]).with_type(BOOL, nullable=True)
                     learnt[other.name] = values[known.name]
         return conditions
 
@@ -105,14 +106,10 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     return select
 
 
-def _equated(condition: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]]:
+def _equated(condition: Scalar) -> list[tuple[ColumnRef, Scalar]]:
     """Return each column that is a side of an equality, with the other side."""
-    sides = [(condition.this, condition.expression), (condition.expression, condition.this)] if isinstance(condition, exp.EQ) else []
-    return [(side, other) for side, other in sides if isinstance(side, exp.Column)]
-
-
-def _is_plain_value(node: exp.Expr) -> bool:
-    return has_value(node) or isinstance(node, exp.Parameter)
+    sides = condition.operands if isinstance(condition, Comparison) and condition.operator is Comparator.EQ else ()
+    return [(side, other) for side, other in zip(sides, sides[::-1]) if isinstance(side, ColumnRef)]
 
 
 def _have_one_equality(one: SqlType, other: SqlType) -> bool:
@@ -131,7 +128,7 @@ def push_filters(node: Relational, context: Context) -> Relational:
     select, items = _with_having_pushed(node), node.items
     preserved = list(map(items.index, preserved_items(node)))
 
-    def kept(conditions: list[exp.Expr], places: Sequence[int]) -> list[exp.Expr]:
+    def kept(conditions: list[Scalar], places: Sequence[int]) -> list[Scalar]:
         left = []
         for condition in conditions:
             names = column_names([condition])
@@ -159,8 +156,8 @@ def _with_having_pushed(select: Select) -> Select:
     if select.having is None or not (keys := group_columns(select)):
         return select
 
-    def is_early(condition: exp.Expr) -> bool:
-        return _may_move(condition) and not contains_aggregate(condition) and column_names([condition]) <= keys
+    def is_early(condition: Scalar) -> bool:
+        return _may_move(condition) and not group_aggregates(condition) and column_names([condition]) <= keys
 
     parts = conjuncts_of(select.having)
     early = list(filter(None, [each if is_early(each) else weakened(each, is_early) for each in parts]))
@@ -170,11 +167,11 @@ def _with_having_pushed(select: Select) -> Select:
     return replace(select, where=conjunction([*conjuncts_of(select.where), *early]), having=conjunction(late))
 
 
-def _may_move(node: exp.Expr) -> bool:
+def _may_move(node: Scalar) -> bool:
     return not has_query(node) and not has_volatile(node) and not has_effects(node)
 
 
-def _filtered(item: Item, condition: exp.Expr, context: Context) -> Item | None:
+def _filtered(item: Item, condition: Scalar, context: Context) -> Item | None:
     """Return an item that gives only the rows which satisfy a condition; None if the condition must stay above it."""
     if not _may_move(condition):
         return None
@@ -184,7 +181,7 @@ def _filtered(item: Item, condition: exp.Expr, context: Context) -> Item | None:
     return None if query is None or not isinstance(item, Derived) else replace(item, query=query)
 
 
-def _partly_filtered(item: Item, condition: exp.Expr) -> Item:
+def _partly_filtered(item: Item, condition: Scalar) -> Item:
     """Return an item without some of the rows that fail an OR."""
     if not isinstance(item, Derived):
         return item
@@ -193,7 +190,7 @@ def _partly_filtered(item: Item, condition: exp.Expr) -> Item:
     return item if query is None else replace(item, query=query)
 
 
-def _with_condition(query: Query, condition: exp.Expr) -> Query | None:
+def _with_condition(query: Query, condition: Scalar) -> Query | None:
     if isinstance(query, Compound):
         if not may_filter_sides(query, condition):
             return None
@@ -202,10 +199,10 @@ def _with_condition(query: Query, condition: exp.Expr) -> Query | None:
         left, right = _with_condition(query.left, condition), _with_condition(query.right, theirs)
         return None if left is None or right is None else replace(query, left=left, right=right)
     below = condition_below(query, condition)
-    return None if below is None else replace(query, where=conjunction([*conjuncts_of(query.where), copy_of(below)]))
+    return None if below is None else replace(query, where=conjunction([*conjuncts_of(query.where), below]))
 
 
-def may_filter_sides(query: Compound, condition: exp.Expr) -> bool:
+def may_filter_sides(query: Compound, condition: Scalar) -> bool:
     """Tell whether the sides of a set operation may test a condition on its columns in its place.
 
     The condition must not fail for a row that EXCEPT or INTERSECT removes, nor tell equal rows apart, as '1 mon' and '30 days'.
@@ -213,32 +210,32 @@ def may_filter_sides(query: Compound, condition: exp.Expr) -> bool:
     return query.operator is SetOperator.UNION or is_harmless(condition)
 
 
-def _has_one_spelling(value: exp.Expr) -> bool:
-    return type_of(value).has_plain_equality and not has_unseen_spellings(type_of(value))
+def _has_one_spelling(value: Scalar) -> bool:
+    return value.type.has_plain_equality and not has_unseen_spellings(value.type)
 
 
-def condition_below(select: Select, condition: exp.Expr) -> exp.Expr | None:
+def condition_below(select: Select, condition: Scalar) -> Scalar | None:
     """Translate a condition on the outputs of a SELECT to the rows of its FROM; None if testing it there would change the answer."""
     outputs = dict(select.outputs)
     if select.offset:
         return None
     own = set(select.columns)
     values = [outputs.get(name, node) for name, node in columns_in([condition]).items() if name in own]
-    if any(contains_aggregate(value) or has_query(value) or has_window([value]) or has_volatile(value) for value in values):
+    if any(group_aggregates(value) or has_query(value) or window_calls(value) or has_volatile(value) for value in values):
         return None
     below = with_columns(condition, outputs)
     if (select.limit and not (is_barrier(select.limit) and is_harmless(below))) or (is_grouped(select) and not group_columns(select)):
         return None
     # The condition must keep or drop whole groups and partitions, and all rows that DISTINCT ON takes for the same.
-    partitions = [partition_of(node) for node in own_nodes(*select.results) if isinstance(node, exp.Window)]
+    partitions = [list(node.over.partition) for node in window_calls(*select.results) if node.over]
     partitions += [[with_columns(key, outputs) for key in select.distinct_on]] if select.distinct_on else []
     if not all(any(_is_key(value, key) for key in keys) for keys in partitions for value in values):
         return None
     return below if not (partitions or select.group) or is_harmless(condition) or all(map(_has_one_spelling, values)) else None
 
 
-def _is_key(value: exp.Expr, key: exp.Expr) -> bool:
-    return value.name == column_of(key) if isinstance(value, exp.Column) else is_same(value, key, may_miss=True)
+def _is_key(value: Scalar, key: Scalar) -> bool:
+    return value.name == column_of(key) if isinstance(value, ColumnRef) else is_same(value, key, may_miss=True)
 
 
 def imply_not_null(node: Relational, context: Context) -> Relational:
@@ -254,13 +251,13 @@ def imply_not_null(node: Relational, context: Context) -> Relational:
     for item, side, on in node.joins:
         _reject_nulls(item, conjuncts_of(on) if side is JoinSide.LEFT else [], context)
     for query in [each.rows.query for each in certain if isinstance(each, Quantified) and each.is_in]:
-        if isinstance(query, Select) and query.is_plain and not query.is_star and isinstance(value := query.values[0], exp.Column):
+        if isinstance(query, Select) and query.is_plain and not query.is_star and isinstance(value := query.values[0], ColumnRef):
             for item in preserved_items(query):
-                _reject_nulls(item, [negated(null_test(copy_of(value)))], context)
+                _reject_nulls(item, [negated(null_test(value))], context)
     return node
 
 
-def _reject_nulls(item: Item, conditions: Sequence[exp.Expr], context: Context) -> None:
+def _reject_nulls(item: Item, conditions: Sequence[Scalar], context: Context) -> None:
     """Filter out the NULLs of a table that some conditions reject, in the columns that its partial indexes name."""
     source = context.filterable(item) if conditions and context.uses_indexes else None
     if source is None or not (predicates := [index.predicate for index in source.table.indexes if index.predicate is not None]):
@@ -270,6 +267,6 @@ def _reject_nulls(item: Item, conditions: Sequence[exp.Expr], context: Context) 
         if not own.nullable or own.type.is_row or any(rejects_nulls(each, {name}) for each in source.filters):
             continue
         trees = (stored_tree(text, Use.INDEX_PREDICATE, source.table, source.names) for text in predicates)
-        is_named = any(each.name == own.name for tree in trees for each in find_all(tree, exp.Column))
+        is_named = any(each.name == own.name for tree in trees for each in own_columns(tree))
         if is_named and any(rejects_nulls(each, {name}) for each in conditions):
             source.add_filter(negated(null_test(column(name, own.type, nullable=True))))

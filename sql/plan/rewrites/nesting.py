@@ -4,11 +4,8 @@ from collections import Counter
 from collections.abc import Iterable, Set
 from dataclasses import replace
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column, column_of, conjunction, conjuncts_of
-from dsdb.sql.bind.queries.outer_aggregates import is_grouped
-from dsdb.sql.bind.relational import (
+from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped, window_calls
+from dsdb.sql.ir.relational import (
     CommonTable,
     CteReference,
     Derived,
@@ -21,19 +18,10 @@ from dsdb.sql.bind.relational import (
     SubQuery,
     SubQueryKind,
     filler,
+    sub_query,
 )
-from dsdb.sql.bind.rewriting import (
-    column_names,
-    find_relations,
-    has_effects,
-    has_query,
-    has_volatile,
-    has_window,
-    relations_in,
-    transformed,
-    with_scalars_rewritten,
-)
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.rewriting import column_names, find_relations, has_query, relations_in, transformed, with_scalars_rewritten
+from dsdb.sql.ir.scalars import ColumnRef, Scalar, column, column_of, conjunction, conjuncts_of
 from dsdb.sql.plan.rewrites.context import Context
 from dsdb.sql.plan.rewrites.copies import copied, may_copy
 from dsdb.sql.types.sql_type import BOOL
@@ -90,12 +78,12 @@ def join_compared_rows(node: Relational, context: Context) -> Relational:
     """
     if not isinstance(node, Select) or not node.sub_queries or node.is_star or node.locks:
         return node
-    own, joins, where = set(node.item_columns), list(node.joins), list[exp.Expr]()
+    own, joins, where = set(node.item_columns), list(node.joins), list[Scalar]()
     for condition in conjuncts_of(node.where):
         query = condition.query if isinstance(condition, SubQuery) and condition.kind is SubQueryKind.VALUE else None
         if isinstance(query, Select) and isinstance(rows := query.first, Derived) and _compares_only(query, own, context):
             check = Select(filler(context.new_name("one")), Derived(copied(rows.query, context), context.new_name("rows")))
-            where += [SubQuery.of(SubQueryKind.VALUE, check, BOOL), *conjuncts_of(copy_of(query.values[0]))]
+            where += [sub_query(SubQueryKind.VALUE, check, BOOL), *conjuncts_of(query.values[0])]
             joins.append(Join(rows))
         else:
             where.append(condition)
@@ -104,7 +92,7 @@ def join_compared_rows(node: Relational, context: Context) -> Relational:
 
 def _compares_only(query: Select, outer: Set[str], context: Context) -> bool:
     """Tell whether a sub-query only evaluates a scalar for the rows of an item, and only that scalar names some outer columns."""
-    if not query.is_plain or query.is_star or query.joins or query.where or is_grouped(query) or has_window(query.values):
+    if not query.is_plain or query.is_star or query.joins or query.where or is_grouped(query) or window_calls(*query.values):
         return False
     return outer.isdisjoint(column_names(query.items)) and not outer.isdisjoint(column_names(query.values)) and may_copy(query, context)
 
@@ -129,7 +117,7 @@ def _merged(select: Select, at: int) -> Select | None:
     joins = [Join(select.items[0]), *select.joins]
     item, side, on = joins[at]
     inner = item.query if isinstance(item, Derived) and side is JoinSide.INNER else None
-    if not isinstance(inner, Select) or inner.first is None or not inner.is_plain or is_grouped(inner) or has_window(inner.values):
+    if not isinstance(inner, Select) or inner.first is None or not inner.is_plain or is_grouped(inner) or window_calls(*inner.values):
         return None
     if has_volatile(inner) or has_effects(inner) or any(join.side.extends_left or (at and join.side.extends_right) for join in inner.joins):
         return None
@@ -147,13 +135,13 @@ def _merged(select: Select, at: int) -> Select | None:
         where = conjunction([*conjuncts_of(inner.where), *conjuncts_of(where)])
     first, *later = [*joins[:at], *own, *joins[at + 1 :]]
 
-    def rename(part: exp.Expr) -> exp.Expr | None:
-        return copy_of(renamed[part.name]) if isinstance(part, exp.Column) and part.name in renamed else None
+    def rename(part: Scalar) -> Scalar | None:
+        return renamed.get(part.name) if isinstance(part, ColumnRef) else None
 
     return with_scalars_rewritten(replace(select, first=first.item, joins=tuple(later), where=where), rename)
 
 
-def _may_substitute(select: Select, inner: Select, values: Iterable[exp.Expr]) -> bool:
+def _may_substitute(select: Select, inner: Select, values: Iterable[Scalar]) -> bool:
     """Tell whether a SELECT should compute the outputs of an item itself.  Only a LATERAL one gains by that, for it cannot begin a join."""
     if select.group or select.locks or set(select.item_columns).isdisjoint(column_names([inner]).difference(inner.columns)):
         return False

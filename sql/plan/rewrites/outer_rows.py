@@ -6,10 +6,10 @@ The planner runs a sub-query again for each outer row only if it names a column 
 an unused output or a condition that is always true.  So the names are noted first, in a clause that no rule touches (`Select.runs_for`).
 """
 
-from dsdb.sql.bind.bound import column_for
 from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
-from dsdb.sql.bind.relational import Query, Relational
-from dsdb.sql.bind.rewriting import column_names, columns_in, free_columns, nodes_in, running_for, transformed
+from dsdb.sql.ir.relational import Query, Relational
+from dsdb.sql.ir.rewriting import column_names, columns_in, free_columns, nodes_in, running_for, transformed
+from dsdb.sql.ir.scalars import column_for
 from dsdb.sql.plan.rewrites.context import Context
 
 

@@ -16,8 +16,8 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import Query, Relational, TableInput
-from dsdb.sql.bind.rewriting import find_relations, with_children
+from dsdb.sql.ir.relational import Query, Relational, TableInput
+from dsdb.sql.ir.rewriting import find_relations, with_children
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.rewrites.conditions import derive_from_disjunctions, fold_known_values, normalise_conditions
 from dsdb.sql.plan.rewrites.context import Context

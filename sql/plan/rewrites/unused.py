@@ -4,12 +4,11 @@ from collections.abc import Mapping, Set
 from dataclasses import replace
 from typing import Any
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import column_for, column_of, conjuncts_of, has_value, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
-from dsdb.sql.bind.queries.outer_aggregates import is_grouped
-from dsdb.sql.bind.relational import (
+from dsdb.sql.catalog.descriptors import IndexState
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped
+from dsdb.sql.ir.relational import (
     Compound,
     Derived,
     Item,
@@ -25,9 +24,19 @@ from dsdb.sql.bind.relational import (
     TableInput,
     filler,
 )
-from dsdb.sql.bind.rewriting import column_names, columns_in, has_effects, has_volatile, rewritten, with_own_scalars
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.catalog.descriptors import IndexState
+from dsdb.sql.ir.rewriting import column_names, columns_in, rewritten, with_own_scalars
+from dsdb.sql.ir.scalars import (
+    Cast,
+    ColumnRef,
+    Comparator,
+    Constant,
+    Scalar,
+    column_for,
+    column_of,
+    comparator_of,
+    conjuncts_of,
+    sorted_values,
+)
 from dsdb.sql.plan.rewrites.context import Context, group_columns
 from dsdb.sql.types.key_forms import compare_alike, keeps_order
 
@@ -39,7 +48,7 @@ def remove_unused_clauses(node: Relational, context: Context) -> Relational:
     a IN (SELECT x FROM t ORDER BY y)                                ─▶   a IN (SELECT x FROM t)
     """
 
-    def simplified(part: exp.Expr) -> exp.Expr | None:
+    def simplified(part: Scalar) -> Scalar | None:
         if not isinstance(part, SubQuery):
             return None
         query = part.query
@@ -55,7 +64,7 @@ def remove_unused_clauses(node: Relational, context: Context) -> Relational:
 
 def _only_existence(select: Select, context: Context) -> Select:
     """Return a SELECT that has a row exactly if another has one."""
-    if select.offset or (select.is_plain and all(map(has_value, select.values))):
+    if select.offset or (select.is_plain and set(map(type, select.values)) <= {Constant}):
         return select
     # Without keys, or with grouping sets, even no rows make a group.
     if is_grouped(select) and not (group_columns(select) or select.having):
@@ -91,12 +100,12 @@ def _matches_once(join: Join, context: Context) -> bool:
     own, filters = set(join.item.columns), context.sources[join.item.name].filters if isinstance(join.item, TableInput) else []
     pinned = set()
     for condition in [*conjuncts_of(join.on), *filters]:
-        sides = [condition.this, condition.expression] if isinstance(condition, exp.EQ) and not has_volatile(condition) else []
+        sides = condition.operands if comparator_of(condition) is Comparator.EQ and not has_volatile(condition) else ()
         for side, other in zip(sides, sides[::-1]):
-            while isinstance(side, exp.Cast) and keeps_order(type_of(side.this), type_of(side)):
-                side = side.this
-            if column_of(side) in own and own.isdisjoint(column_names([other])):
-                pinned |= {side.name} if compare_alike(type_of(side), type_of(other), only_equality=True) else set()
+            while isinstance(side, Cast) and keeps_order(side.operands[0].type, side.type):
+                side = side.operands[0]
+            if isinstance(side, ColumnRef) and side.name in own and own.isdisjoint(column_names([other])):
+                pinned |= {side.name} if compare_alike(side.type, other.type, only_equality=True) else set()
     return any(key <= pinned for key in _unique_keys(join.item, context))
 
 
@@ -114,7 +123,7 @@ def _unique_keys(item: Item, context: Context) -> list[set[str | None]]:
         ]
     if isinstance(item, Derived) and isinstance(query := item.query, Select) and query.group:
         outputs = {column_of(value): name for name, value in query.outputs}
-        return [{outputs.get(key.name) if isinstance(key, exp.Column) else None for key in query.group}]
+        return [{outputs.get(key.name) if isinstance(key, ColumnRef) else None for key in query.group}]
     return []
 
 
@@ -136,7 +145,7 @@ def remove_unused_columns(node: Relational, context: Context) -> Relational:
     return node if all(new is old for new, old in zip(items, node.items)) else node.with_items(items)
 
 
-def _with_only(query: Query, wanted: Mapping[str, exp.Expr]) -> Query:
+def _with_only(query: Query, wanted: Mapping[str, Scalar]) -> Query:
     """Return a query with fewer columns, among them some wanted ones.  wanted: a node for each."""
     if len(wanted) == len(query.columns):
         return query
@@ -160,7 +169,7 @@ def _needed_places(query: Query, wanted: Set[int], *, may_drop_star: bool = Fals
         return _needed_places(query.left, wanted) | _needed_places(query.right, wanted)
     if (query.is_star and not may_drop_star) or (query.is_distinct and not query.distinct_on) or (not query.group and is_grouped(query)):
         return everything
-    sorted_by = column_names([*query.order, *query.distinct_on])
+    sorted_by = column_names([*sorted_values(query.order), *query.distinct_on])
     needed = {name for name, value in query.outputs if name in sorted_by or has_volatile(value)}
     return {*wanted, *[at for at, name in enumerate(query.columns) if name in needed]}
 

@@ -16,7 +16,8 @@ import pyarrow.compute as pc
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.partial import Partitioning
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.estimates.estimate import LeafEstimate, StatisticsOf, estimate_leaf
+from dsdb.sql.plan.estimates.estimate import LeafEstimate, estimate_leaf
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.ports.transactions import StageRunner
 from dsdb.sql.statistics.table import serialize_table

@@ -17,20 +17,19 @@ import functools
 from collections.abc import Mapping, Sequence
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, case_of, column, mark, type_of
-from dsdb.sql.bind.relational import Output, Query, Select, group_keys
-from dsdb.sql.bind.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import OVERLOADS, TYPE_CODES, Overload
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
+from dsdb.sql.ir.relational import Output, Query, Select, group_keys
+from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
+from dsdb.sql.ir.scalars import And, Call, ColumnRef, Scalar, case_of, column, connected, negated, null_test, with_sorted_values
 from dsdb.sql.plan.engine.partial import LeafTail
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf
+from dsdb.sql.plan.estimates.estimate import estimate_leaf
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.stages import ColumnCall
-from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
 
 PASSING_SHARE_MIN = 1 / 8
@@ -115,7 +114,7 @@ class _Hoister:
         self.calls: dict[tuple[object, ...], ColumnCall] = {}
         """By function, column and arguments."""
 
-    def rewrite(self, scalar: exp.Expr) -> exp.Expr:
+    def rewrite(self, scalar: Scalar) -> Scalar:
         """Return a changed copy."""
         return rewritten(scalar, self.replaced)
 
@@ -124,16 +123,15 @@ class _Hoister:
         if tail is None:
             return None
         first = None if tail.first is None else self.rewrite(tail.first)
-        return msgspec.structs.replace(tail, order=tuple(map(self.rewrite, tail.order)), first=first)
+        return msgspec.structs.replace(tail, order=with_sorted_values(tail.order, self.rewrite), first=first)
 
-    def replaced(self, node: exp.Expr) -> exp.Expr | None:
+    def replaced(self, node: Scalar) -> Scalar | None:
         """Return what takes the place of a call; None for other nodes."""
-        key = call_of(node)
-        if key is None or not _can_be_hoisted(OVERLOADS[key]):
+        if not isinstance(node, Call) or not _can_be_hoisted(node.overload):
             return None
-        arguments = arguments_of(node)
+        key, arguments = node.overload.key, node.arguments
         varying = [each for each in arguments if not is_fixed(each)]
-        if len(varying) != 1 or not isinstance(source := varying[0], exp.Column) or source.name not in self._names:
+        if len(varying) != 1 or not isinstance(source := varying[0], ColumnRef) or source.name not in self._names:
             return None
         try:
             values = tuple([None if each is source else compile_scalar(each, {})((), self._parameters) for each in arguments])
@@ -141,14 +139,14 @@ class _Hoister:
             return None  # the query raises the error, if it needs the value
         if values.count(None) > 1:
             return None
-        is_certain = len(set(OVERLOADS[key].arguments)) == 1 and _all_fit(values, type_of(source))
+        is_certain = len(set(node.overload.arguments)) == 1 and _all_fit(values, source.type)
         new = ColumnCall(f"{source.name}_{len(self.calls) + 1}", key, source.name, values, is_certain)
         name = self.calls.setdefault((key, source.name, values), new).name
-        result = column(name, type_of(node), nullable=True)
+        result = column(name, node.type, nullable=True)
         if is_certain:
             return result
-        is_missing = mark(exp.And(this=_is_null(result), expression=mark(exp.Not(this=_is_null(source)), BOOL)), BOOL)
-        return case_of([(is_missing, copy_of(node))], result, type_of(node))
+        is_missing = connected(And, [null_test(result), negated(null_test(source))])
+        return case_of([(is_missing, node)], result, node.type)
 
 
 def _all_fit(values: Sequence[Datum], type_: SqlType) -> bool:
@@ -158,7 +156,3 @@ def _all_fit(values: Sequence[Datum], type_: SqlType) -> bool:
         return fit is not None and all(fit(value) == value for value in values if value is not None)
     except SqlError:
         return False
-
-
-def _is_null(node: exp.Expr) -> exp.Expr:
-    return mark(exp.Is(this=copy_of(node), expression=exp.Null()), BOOL)

@@ -10,13 +10,13 @@ Invariants:
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of
-from dsdb.sql.functions.registry import OVERLOADS, Volatility
-from dsdb.sql.parse.trees import find_all, walk
+from dsdb.sql.functions.registry import Volatility
+from dsdb.sql.ir.rewriting import column_names, find_nodes
+from dsdb.sql.ir.scalars import Call, Scalar
 from dsdb.sql.plan.engine.select import LeafPlan
-from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf
+from dsdb.sql.plan.estimates.estimate import estimate_leaf
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.runs.stages import leaf_stage
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.table.table_rows import rows_of
@@ -55,7 +55,7 @@ def plan_keys_first(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: 
 
 def _keys_of(leaf: LeafPlan) -> LeafPlan | None:
     """Return the leaf that reads the keys of the same rows; None if that spares nothing, or could give other rows."""
-    tested = {column.name for condition in leaf.filters for column in find_all(condition, exp.Column)}
+    tested = column_names(leaf.filters)
     key = rows_of(leaf.table).key_positions
     names = {position: name for name, position in leaf.columns}
     shipped = tuple(names.get(position, f"key{position}") for position in key)
@@ -67,7 +67,6 @@ def _keys_of(leaf: LeafPlan) -> LeafPlan | None:
     return msgspec.structs.replace(leaf, columns=tuple(read.items()), outputs=None, shipped=shipped, texts={})
 
 
-def _is_volatile(condition: exp.Expr) -> bool:
+def _is_volatile(condition: Scalar) -> bool:
     """Return whether a condition may be true of a row in the first step, and false in the second."""
-    calls = [OVERLOADS.get(key) for node in walk(condition) if (key := call_of(node)) is not None]
-    return any(called is not None and called.volatility is Volatility.VOLATILE for called in calls)
+    return Volatility.VOLATILE in [node.overload.volatility for node in find_nodes(condition, Call)]

@@ -10,12 +10,11 @@ from collections.abc import Sequence
 from typing import Any
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.parse.trees import find_all
+from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.access.constraints import Items, values_for
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.estimates.estimate import StatisticsOf
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import Datum
@@ -58,7 +57,7 @@ def _scanning(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: Statis
         scanned = min(scanned, most - least + 1)
     if scanned > len(keys) * SCANNED_ROWS:
         return leaf
-    read = {found.name for found in find_all(items.condition, exp.Column)} - dict(leaf.columns).keys()
+    read = column_names([items.condition]) - dict(leaf.columns).keys()
     return msgspec.structs.replace(
         leaf,
         access=access.between(least, most, items.condition),

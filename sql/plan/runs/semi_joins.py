@@ -18,7 +18,8 @@ import pyarrow.compute as pc
 
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.select import SelectPlan
-from dsdb.sql.plan.estimates.estimate import LeafEstimate, StatisticsOf, estimate_leaf, matching_share
+from dsdb.sql.plan.estimates.estimate import LeafEstimate, estimate_leaf, matching_share
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import StageRunner
 from dsdb.storage.datum import Datum

@@ -14,20 +14,19 @@ from dataclasses import replace
 
 import msgspec
 import pyarrow as pa
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import ChosenParameter, conjunction, engine_text, type_of
-from dsdb.sql.bind.large_values import large_values_as_tables
-from dsdb.sql.bind.relational import EngineRows, Output, Query, Relational, Select, TableInput
-from dsdb.sql.bind.render import ENGINE, engine_output, engine_sql
-from dsdb.sql.bind.rewriting import Tree, has_query, nodes_in, substitute_parameters, transformed, with_parameters
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.bind.shared_summands import with_shared_summands
+from dsdb.sql.duckdb.large_values import large_values_as_tables
+from dsdb.sql.duckdb.printer import ENGINE, engine_output, engine_sql
+from dsdb.sql.duckdb.shared_summands import with_shared_summands
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.functions import decimals
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.relational import EngineRows, Output, Query, Relational, Select, TableInput
+from dsdb.sql.ir.rewriting import Tree, has_query, nodes_in, substitute_parameters, transformed, with_parameters
+from dsdb.sql.ir.scalars import ChosenParameter, ColumnRef, Constant, Parameter, Scalar, conjunction, engine_text, with_sorted_values
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.estimates.estimate import StatisticsOf
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.runs.hoisted_calls import hoist_in_leaf
 from dsdb.sql.ports.stages import ExchangeStage, LeafStage, PartitionedLeaf, SideTable, TableScan
 from dsdb.sql.python.vector_functions import functions_in
@@ -121,12 +120,16 @@ def view_sql(leaf: LeafPlan, parameters: Sequence[Datum], *, selected: str | Non
 
 
 def _has_parameters(trees: Iterable[Tree]) -> bool:
-    return any(isinstance(node, exp.Parameter | ChosenParameter) for tree in trees for node in nodes_in(tree))
+    return any(
+        isinstance(node, Parameter | ChosenParameter) or (isinstance(node, Constant) and node.parameter is not None)
+        for tree in trees
+        for node in nodes_in(tree)
+    )
 
 
 def _needs_query(leaf: LeafPlan) -> bool:
     """Tell whether the result of a leaf is more than its scan."""
-    return bool(leaf.partial or leaf.filters or leaf.tail) or not all(isinstance(value, exp.Column) for _, value in leaf.outputs or ())
+    return bool(leaf.partial or leaf.filters or leaf.tail) or not all(isinstance(value, ColumnRef) for _, value in leaf.outputs or ())
 
 
 def _leaf_sql(leaf: LeafPlan, parameters: Sequence[Datum], scan: str, more: Sequence[str] = ()) -> str:
@@ -137,7 +140,7 @@ def _leaf_sql(leaf: LeafPlan, parameters: Sequence[Datum], scan: str, more: Sequ
     if leaf.partial is not None:
         return _partial_sql(leaf.partial, parameters, {leaf.input_name: f"SELECT * FROM {rows}"})
     outputs = [
-        f"{value.name if isinstance(value, exp.Column) else _typed(substitute_parameters(value, parameters))} AS {name}"
+        f"{value.name if isinstance(value, ColumnRef) else _typed(substitute_parameters(value, parameters))} AS {name}"
         for name, value in leaf.outputs or ()
     ]
     distinct = "DISTINCT " if leaf.tail is not None and leaf.tail.is_distinct else ""
@@ -187,7 +190,7 @@ def _tail_sql(tail: LeafTail | None, parameters: Sequence[Datum]) -> str:
         return f" QUALIFY {ENGINE.condition(substitute_parameters(tail.first, parameters))}"
     if tail is None or (limit := row_count(tail.limit, parameters, "LIMIT")) is None:
         return ""
-    order = ENGINE.order([substitute_parameters(element, parameters) for element in tail.order])
+    order = ENGINE.order(with_sorted_values(tail.order, lambda value: substitute_parameters(value, parameters)))
     return f"{order and f' ORDER BY {order}'} LIMIT {limit + (row_count(tail.offset, parameters, 'OFFSET') or 0)}"
 
 
@@ -237,7 +240,7 @@ def local_sql(
 def _query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, str], encoded: Collection[int] = ()) -> str:
     """Print a query with its outputs in their types.  inputs: queries in place of some tables.  encoded: as of `local_sql`."""
 
-    def counted(count: exp.Expr | None, clause: str) -> exp.Expr | None:
+    def counted(count: Scalar | None, clause: str) -> Scalar | None:
         if has_query(count):
             return count  # the engine computes it, and refuses a negative count itself
         number = row_count(count, parameters, clause)
@@ -252,16 +255,16 @@ def _query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, s
 
     query = transformed(with_parameters(transformed(query, completed), parameters), with_shared_summands)
     if isinstance(query, Select) and not query.is_star:
-        values = [value if at in encoded else engine_text(_typed(value), type_of(value)) for at, value in enumerate(query.values)]
+        values = [value if at in encoded else engine_text(_typed(value), value.type) for at, value in enumerate(query.values)]
         query = replace(query, outputs=tuple(map(Output, query.columns, values)))
     return ENGINE.query(query)
 
 
-def _typed(value: exp.Expr) -> str:
-    return engine_output(engine_sql(value), type_of(value))
+def _typed(value: Scalar) -> str:
+    return engine_output(engine_sql(value), value.type)
 
 
-def row_count(node: exp.Expr | None, parameters: Sequence[Datum], clause: str) -> int | None:
+def row_count(node: Scalar | None, parameters: Sequence[Datum], clause: str) -> int | None:
     """Compute a LIMIT or OFFSET; None if there is none.  Raises InvalidLimitError, InvalidOffsetError if it is negative."""
     if node is None:
         return None

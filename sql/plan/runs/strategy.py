@@ -24,7 +24,7 @@ import msgspec
 
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.select import SelectPlan
-from dsdb.sql.plan.estimates.estimate import StatisticsOf
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.runs.distributed_joins import plan_distributed
 from dsdb.sql.plan.runs.hoisted_calls import hoist_in_query
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst, plan_keys_first

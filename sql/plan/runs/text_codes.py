@@ -14,11 +14,10 @@ from operator import itemgetter
 from typing import NamedTuple
 
 import pyarrow as pa
-from sqlglot import exp
 
-from dsdb.sql.bind.relational import GroupElement, Select
-from dsdb.sql.bind.rewriting import nodes_in
-from dsdb.sql.parse.trees import find_all
+from dsdb.sql.ir.relational import GroupElement, Select
+from dsdb.sql.ir.rewriting import column_names, nodes_in
+from dsdb.sql.ir.scalars import ColumnRef, sorted_values
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.runs.stages import scan_name
 from dsdb.sql.types.sql_type import TypeName
@@ -83,9 +82,9 @@ def _only_grouped(plan: SelectPlan) -> dict[str, list[int]]:
     if not isinstance(tree, Select) or len(tree.group) < 2:
         return {}
     shipped = {name for leaf in plan.leaves for name in leaf.shipped}
-    uses = Counter(node.name for node in nodes_in(tree) if isinstance(node, exp.Column))
-    sorted_by = Counter(_names(element.this for element in tree.order))
-    outputs = [value.name if isinstance(value, exp.Column) else None for value in tree.values]
+    uses = Counter(node.name for node in nodes_in(tree) if isinstance(node, ColumnRef))
+    sorted_by = Counter(_names(sorted_values(tree.order)))
+    outputs = [value.name if isinstance(value, ColumnRef) else None for value in tree.values]
     found = {}
     for name in _names(tree.group):
         places = [place for place, output in enumerate(outputs) if output == name]
@@ -98,11 +97,11 @@ def _only_grouped(plan: SelectPlan) -> dict[str, list[int]]:
 
 
 def _names(nodes: Iterable[GroupElement]) -> list[str]:
-    return [node.name for node in nodes if isinstance(node, exp.Column)]
+    return [node.name for node in nodes if isinstance(node, ColumnRef)]
 
 
 def _is_filtered(leaf: LeafPlan, name: str) -> bool:
-    return any(node.name == name for condition in leaf.filters for node in find_all(condition, exp.Column))
+    return name in column_names(leaf.filters)
 
 
 def _numbers(column: pa.ChunkedArray) -> tuple[pa.ChunkedArray, pa.Array] | None:

@@ -16,28 +16,40 @@ from dataclasses import replace
 from functools import partial
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, column_of, conjuncts_of, constant, mark, null_test, type_of
-from dsdb.sql.bind.call_clauses import order_by_of, partition_of
 from dsdb.sql.bind.queries.barriers import is_barrier
-from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped, is_key_aggregate
-from dsdb.sql.bind.relational import Output, Select, TableInput, group_keys
-from dsdb.sql.bind.rewriting import column_names, has_volatile, has_window, rewritten_by_level, sorted_by, with_columns, written_order
-from dsdb.sql.bind.scalars.conditions import negated
+from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
 from dsdb.sql.bind.scalars.database_order import before_ordering
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.properties import has_volatile, is_group_aggregate, is_grouped, is_same, is_window_call, window_calls
+from dsdb.sql.ir.relational import Output, Select, TableInput, group_keys
+from dsdb.sql.ir.rewriting import column_names, rewritten_by_level, with_columns, written_order
+from dsdb.sql.ir.scalars import (
+    AggregateCall,
+    ColumnRef,
+    Comparator,
+    Scalar,
+    SortKey,
+    column,
+    column_of,
+    comparator_of,
+    comparison,
+    conjuncts_of,
+    constant,
+    negated,
+    null_test,
+    sorted_values,
+    with_sorted_values,
+)
 from dsdb.sql.plan.access.nearest_paths import as_approximate
 from dsdb.sql.plan.operators import JoinKind, Operator, Scan, walk_plan
 from dsdb.sql.plan.rewrites.filters import condition_below
-from dsdb.sql.plan.tree.groups import aggregated, ascending, windowed
+from dsdb.sql.plan.tree.groups import aggregated, over_of, windowed
 from dsdb.sql.plan.tree.joins import nested_loop, plan_from
 from dsdb.sql.plan.tree.results import finished, limited, rows_of
 from dsdb.sql.plan.tree.scalars import appended, filtered, projected
 from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, NoOrderError, Order, Request, Scope
-from dsdb.sql.types.sql_type import BIGINT, BOOL
+from dsdb.sql.types.sql_type import BIGINT
 
 LATE_FETCH_COST_MIN = 400.0
 """The planner does not try to spare a cheaper plan its lookups."""
@@ -51,13 +63,13 @@ def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
     select = replace(select, limit=None) if is_barrier(select.limit) else select
     if request.order and (select.order or select.counts or select.distinct_on):
         raise NoOrderError
-    if all(column_of(element.this) for element in request.order):
+    if all(column_of(element.value) for element in request.order):
         plan = _plan_clauses(_first_of_one_key(replace(select, order=request.order) if request.order else select, rest), scope, rest)
-    elif select.is_distinct or is_grouped(select) or has_window(select.results):
+    elif select.is_distinct or is_grouped(select) or window_calls(*select.results):
         raise NoOrderError
     else:
         # Only an index may give this order, because a sort here would evaluate it for rows that the outer query drops.
-        order = tuple([with_columns(element, dict(select.outputs)) for element in request.order])
+        order = with_sorted_values(request.order, partial(with_columns, values=dict(select.outputs)))
         plan = finished(plan_from(select, scope, rest._replace(order=order)), select, scope)
     return filtered(plan, kept, scope)
 
@@ -67,7 +79,7 @@ def _first_of_one_key(select: Select, request: Request) -> Select:
     if not select.is_distinct or select.is_star or select.counts or select.group:
         return select
     own, outputs = set(select.item_columns), dict(select.outputs)
-    pairs = [(each.this, each.expression) for each in request.conditions if isinstance(each, exp.EQ) and not has_volatile(each)]
+    pairs = [each.operands for each in request.conditions if comparator_of(each) is Comparator.EQ and not has_volatile(each)]
     pinned = [side for pair in pairs for side, other in (pair, pair[::-1]) if own.isdisjoint(column_names([other]))]
     keys = [with_columns(key, outputs) for key in select.distinct_on] or select.values
     if not all(any(is_same(key, side, may_miss=True) for side in pinned) for key in keys):
@@ -78,7 +90,7 @@ def _first_of_one_key(select: Select, request: Request) -> Select:
 def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
     """Return the cheapest plan of a SELECT.  request: has all conditions on its FROM."""
     rows = min(rows_of(select.limit, scope, ALL_ROWS), request.rows) + rows_of(select.offset, scope, 0)
-    has_groups, has_windows = is_grouped(select), has_window(select.results)
+    has_groups, has_windows = is_grouped(select), bool(window_calls(*select.results))
     above, aggregates = _take(partial(_is_own_aggregate, own=set(select.item_columns)), select, scope) if has_groups else (select, {})
     above, windows = _take(_is_own_window, above, scope) if has_windows else (above, {})
 
@@ -108,25 +120,23 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
     return best
 
 
-def _useful_orders(select: Select, windows: Sequence[exp.Expr], *, is_limited: bool) -> list[Order]:
+def _useful_orders(select: Select, windows: Sequence[AggregateCall], *, is_limited: bool) -> list[Order]:
     """Return the orders of FROM with which a SELECT could give its first rows early, the best one first."""
     order = written_order(select)
     if is_grouped(select):
-        keys = [key for key in select.group if isinstance(key, exp.Column)]
+        keys = [key for key in select.group if isinstance(key, ColumnRef)]
         if windows or len(keys) < len(select.group) or not is_limited:
             return []
         if not order:
-            return [(ascending(key),) for key in keys]
-        order = order[: next((at for at, each in enumerate(order) if each.this not in keys), len(order))]
+            return [(SortKey(key),) for key in keys]
+        names = [key.name for key in keys]
+        order = order[: next((at for at, each in enumerate(order) if column_of(each.value) not in names), len(order))]
     elif windows:
         if not is_limited:
             return []
-        directed = {element.this: element for element in order}
-        order = (
-            *[sorted_by(directed.get(key) or ascending(key), copy_of(key)) for key in partition_of(windows[0])],
-            *order_by_of(windows[0]),
-        )
-    order = order[: next((at for at, each in enumerate(order) if has_volatile(each)), len(order))]
+        directed, over = {element.value: element for element in order}, over_of(windows[0])
+        order = (*[directed.get(key, SortKey(key)).of(key) for key in over.partition], *over.order)
+    order = order[: next((at for at, each in enumerate(order) if has_volatile(each.value)), len(order))]
     return [order[:count] for count in range(len(order), 0, -1) if is_limited or count == len(select.order)]
 
 
@@ -136,13 +146,13 @@ def _rows_needed(select: Select, order: Order, wanted: float, total: float, scop
     keys = group_keys(select.group) or distinct_on or (select.values if select.is_distinct else [])
     rows = wanted * total / max(scope.planning.groups(keys, total), 1.0) if keys else wanted
     is_partial = bool(select.group) or len(order) < len(select.order)
-    return rows + (total / max(scope.planning.groups([each.this for each in order], total), 1.0) if is_partial else 0.0)
+    return rows + (total / max(scope.planning.groups(sorted_values(order), total), 1.0) if is_partial else 0.0)
 
 
 def _ordered(select: Select, scope: Scope, request: Request, completed: Callable[[Operator, Order], Operator]) -> Operator:
     """Plan a SELECT whose rows come in the order of a request.  Raises NoOrderError."""
     has_fixed_limit = select.limit is not None and not any(map(has_volatile, select.counts))
-    is_plain = len(select.order) == 1 and not (select.is_distinct or is_grouped(select) or has_window(select.results))
+    is_plain = len(select.order) == 1 and not (select.is_distinct or is_grouped(select) or window_calls(*select.results))
     if not (scope.planning.options.may_approximate and has_fixed_limit and is_plain):
         return completed(plan_from(select, scope, request), request.order)
     source = plan_from(select, scope, request._replace(order=(as_approximate(request.order[0]),)))
@@ -158,57 +168,67 @@ def _fetching_late(select: Select, scope: Scope, request: Request) -> list[Opera
     if not scope.is_trial or select.joins or not isinstance(item, TableInput):
         return []
     source, order = planning.sources[item.name], written_order(select)
-    if not source.is_stored or source.tree is not None or any(map(has_volatile, [*order, *request.conditions, *source.conditions()])):
+    if (
+        not source.is_stored
+        or source.tree is not None
+        or any(map(has_volatile, [*sorted_values(order), *request.conditions, *source.conditions()]))
+    ):
         return []
     key = [column(name, source.table.columns[source.positions[name]].type, nullable=False) for name in key_columns(source)]
-    found = [planning.new_column(type_of(part)) for part in key]
+    found = [planning.new_column(part.type) for part in key]
     keys = Select(tuple(map(Output, [each.name for each in found], key)), item, order=order, limit=select.limit, offset=select.offset)
-    first = _plan_clauses(keys, scope, request._replace(columns=frozenset(column_names([*key, *order, *request.conditions]))))
+    first = _plan_clauses(
+        keys, scope, request._replace(columns=frozenset(column_names([*key, *sorted_values(order), *request.conditions])))
+    )
     inner, arguments = scope.with_arguments(first.columns)
-    pinned = tuple([mark(exp.EQ(this=copy_of(part), expression=value), BOOL) for part, value in zip(key, found)])
+    pinned = tuple([comparison(Comparator.EQ, part, value) for part, value in zip(key, found)])
     rows = nested_loop(first, inner.plan(item, Request(pinned)), arguments, JoinKind.INNER)
     return [projected(msgspec.structs.replace(rows, estimate=rows.estimate._replace(rows=first.estimate.rows)), select.outputs, scope)]
 
 
-def _is_own_aggregate(node: exp.Expr, is_nested: bool, own: set[str]) -> bool:
+def _is_own_aggregate(node: Scalar, is_nested: bool, own: set[str]) -> bool:
     return is_key_aggregate(node, own) if is_nested else is_group_aggregate(node)
 
 
-def _is_own_window(node: exp.Expr, is_nested: bool) -> bool:
-    return isinstance(node, exp.Window) and not is_nested
+def _is_own_window(node: Scalar, is_nested: bool) -> bool:
+    return not is_nested and is_window_call(node)
 
 
-def _take(is_taken: Callable[[exp.Expr, bool], bool], select: Select, scope: Scope) -> tuple[Select, dict[str, exp.Expr]]:
+def _take(is_taken: Callable[[Scalar, bool], bool], select: Select, scope: Scope) -> tuple[Select, dict[str, AggregateCall]]:
     """Replace the aggregates or window functions of a SELECT by new columns.  Also return them, by the names of these.
 
     is_taken: gets a node, and whether it stands in a sub-query.
     """
-    calls: dict[str, exp.Expr] = {}
+    calls: dict[str, AggregateCall] = {}
 
-    def taken(node: exp.Expr, is_nested: bool) -> exp.Expr | None:
-        if not is_taken(node, is_nested):
+    def taken(node: Scalar, is_nested: bool) -> Scalar | None:
+        if not isinstance(node, AggregateCall) or not is_taken(node, is_nested):
             return None
         is_shared = not has_volatile(node)
         name = next((name for name, known in calls.items() if is_shared and is_same(known, node)), None)
-        name = name or scope.planning.new_column(type_of(node)).name
+        name = name or scope.planning.new_column(node.type).name
         calls[name] = node
         return scope.planning.column(name)
 
     return select.with_results(lambda value: rewritten_by_level(value, taken)), calls
 
 
-def _first_rows(select: Select, aggregates: Sequence[exp.Expr], conditions: tuple[exp.Expr, ...], scope: Scope) -> Operator:
+def _first_rows(select: Select, aggregates: Sequence[AggregateCall], conditions: tuple[Scalar, ...], scope: Scope) -> Operator:
     """Plan the few rows among which all minimums and maximums are.  Raises NoOrderError."""
     if not aggregates or scope.has_volatile(select):
         raise NoOrderError
     for call in aggregates:
-        if call.name not in ("min", "max") or column_of(before_ordering(call.expressions[0])) not in select.item_columns:
+        if (
+            call.name not in ("min", "max")
+            or call.condition is not None
+            or column_of(before_ordering(call.operands[0])) not in select.item_columns
+        ):
             raise NoOrderError
     outputs = [(name, scope.planning.column(name)) for name in sorted(column_names(aggregates))]
     firsts = []
     for call in aggregates:
-        value, is_max = call.expressions[0], call.name == "max"
-        order = exp.Ordered(this=copy_of(value), desc=is_max, nulls_first=is_max)
-        rows = plan_from(select, scope, Request((*conditions, negated(null_test(copy_of(value)))), (order,), rows=1))
+        value, is_max = call.operands[0], call.name == "max"
+        order = SortKey(value, is_descending=is_max, nulls_first=is_max)
+        rows = plan_from(select, scope, Request((*conditions, negated(null_test(value))), (order,), rows=1))
         firsts.append(projected(limited(rows, constant(1, BIGINT), None, scope), outputs, scope))
     return appended(firsts, (), scope)

@@ -11,35 +11,33 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, mark, nullable_of, parameter, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_aggregate
+from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import Output, Select, filler, outputs_of, own_nodes
-from dsdb.sql.bind.rewriting import (
-    column_names,
-    free_columns,
-    has_volatile,
-    is_effect,
-    is_volatile,
-    nodes_in,
-    reads_session,
-    rewritten_by_level,
-    takes_locks,
-    with_scalars_rewritten,
-    written_order,
-)
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.properties import has_volatile, is_effect, is_volatile, reads_session, takes_locks
+from dsdb.sql.ir.relational import Output, Select, filler, outputs_of, own_nodes
+from dsdb.sql.ir.rewriting import column_names, free_columns, nodes_in, rewritten_by_level, with_scalars_rewritten, written_order
+from dsdb.sql.ir.scalars import (
+    AggregateCall,
+    ColumnRef,
+    Comparator,
+    Scalar,
+    comparison,
+    conjunction,
+    conjuncts_of,
+    constant,
+    parameter,
+    sorted_values,
+)
 from dsdb.sql.plan.operators import Limit, LockedTable, LockRows, Operator, Project, Scan, SkipLocked, Sort
 from dsdb.sql.plan.tree.results import finished
-from dsdb.sql.plan.tree.scalars import plan_scalar, projected
+from dsdb.sql.plan.tree.scalars import plan_order, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import Request, Scope
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.types.sql_type import BIGINT, BOOL
+from dsdb.sql.types.sql_type import BIGINT
 
 
 def plan_calls_last(select: Select, scope: Scope) -> Operator | None:
@@ -47,18 +45,18 @@ def plan_calls_last(select: Select, scope: Scope) -> Operator | None:
     late = {name for name, value in select.outputs if scope.has_effects(value)}
     if not late or select.is_star or select.first is None or (select.is_distinct and not select.distinct_on):
         return None
-    sorted_by, planning = column_names([*select.order, *select.distinct_on]), scope.planning
+    sorted_by, planning = column_names([*sorted_values(select.order), *select.distinct_on]), scope.planning
     if not late.isdisjoint(sorted_by):
         return None
     late |= {name for name, value in select.outputs if name not in sorted_by and any(map(reads_session, nodes_in(value)))}
     own, inner = set(select.item_columns), {name: value for name, value in select.outputs if name not in late}
 
-    def lifted(node: exp.Expr, is_nested: bool) -> exp.Expr | None:
-        is_computed = (is_group_aggregate(node) or isinstance(node, exp.Window)) and not is_nested
-        if not is_computed and not is_key_aggregate(node, own) and not (isinstance(node, exp.Column) and node.name in own):
+    def lifted(node: Scalar, is_nested: bool) -> Scalar | None:
+        is_computed = isinstance(node, AggregateCall) and not is_nested
+        if not is_computed and not is_key_aggregate(node, own) and not (isinstance(node, ColumnRef) and node.name in own):
             return None
-        value = planning.new_column(type_of(node))
-        inner[value.name] = copy_of(node)
+        value = planning.new_column(node.type)
+        inner[value.name] = node
         return value
 
     outputs = [(name, rewritten_by_level(value, lifted) if name in late else planning.column(name)) for name, value in select.outputs]
@@ -70,7 +68,7 @@ def plan_calls_last(select: Select, scope: Scope) -> Operator | None:
 def plan_locking(select: Select, scope: Scope) -> Operator:
     """Plan a SELECT with a locking clause."""
     planning = scope.planning
-    outputs, tables = _keys(select, lambda part: planning.new_column(type_of(part)).name)
+    outputs, tables = _keys(select, lambda part: planning.new_column(part.type).name)
     unlocked = replace(select.with_more(outputs), locks=())
     names = [(name, planning.column(name)) for name in select.columns]
     source = scope.plan(unlocked)
@@ -94,11 +92,11 @@ def with_locked_keys(query: WholeQuery) -> tuple[WholeQuery, tuple[LockedTable, 
     numbers = itertools.count(1)
     outputs, tables = _keys(query.tree, lambda _: f"key_{next(numbers)}")
     tree = replace(query.tree, outputs=(*query.tree.outputs[: len(query.columns)], *outputs))
-    columns = (*query.columns, *(ResultColumn(name, type_of(value)) for name, value in outputs))
+    columns = (*query.columns, *(ResultColumn(name, value.type) for name, value in outputs))
     return msgspec.structs.replace(query, tree=tree, columns=columns), tables
 
 
-def _keys(select: Select, name_of: Callable[[exp.Expr], str]) -> tuple[list[Output], tuple[LockedTable, ...]]:
+def _keys(select: Select, name_of: Callable[[Scalar], str]) -> tuple[list[Output], tuple[LockedTable, ...]]:
     """Return outputs for the keys of the rows that a SELECT locks, and the tables with the names of these outputs."""
     outputs, tables = list[Output](), []
     for lock in select.locks:
@@ -128,27 +126,27 @@ def _skip_locked(select: Select, keys: list[Output], tables: tuple[LockedTable, 
     # A sub-query that locks the same rows for each candidate runs once, in the search.
     locking = [each for each in select.sub_queries if is_effect(each) and own_columns.isdisjoint(free_columns(each))]
     settled = [part for part in conjuncts_of(select.where) if any(node is each for node in own_nodes(part) for each in locking)]
-    rest = with_scalars_rewritten(candidates, lambda node: constant(None, type_of(node)) if any(node is each for each in locking) else None)
+    rest = with_scalars_rewritten(candidates, lambda node: constant(None, node.type) if any(node is each for each in locking) else None)
     if _changes(replace(candidates, where=None)) or _changes(rest):
         raise FeatureNotSupportedError(
             "SKIP LOCKED is not supported in a query whose conditions or order have locks or effects for each row",
             hint="Put these into a query of WITH.",
         )
-    values = [parameter(number, type_of(key.value)) for number, key in enumerate(keys, scope.count + 1)]
+    values = [parameter(number, key.value.type) for number, key in enumerate(keys, scope.count + 1)]
     # The operands of a partition key may be NULL.
     partitioned = {name for each in tables if each.tree is not None for name in each.key}
-    tests = [exp.NullSafeEQ if key.name in partitioned and nullable_of(key.value) else exp.EQ for key in keys]
-    pinned = [mark(test(this=copy_of(key.value), expression=value), BOOL) for test, key, value in zip(tests, keys, values)]
-    where = conjunction([*pinned, *(copy_of(part) for part in conjuncts_of(select.where) if not any(part is each for each in settled))])
+    tests = [Comparator.NOT_DISTINCT if key.name in partitioned and key.value.is_nullable else Comparator.EQ for key in keys]
+    pinned = [comparison(test, key.value, value) for test, key, value in zip(tests, keys, values)]
+    where = conjunction([*pinned, *(part for part in conjuncts_of(select.where) if not any(part is each for each in settled))])
     own = [Output(name, planning.column(name)) for name in select.item_columns if name in planning.used]
     rows = replace(select.only_rows(own), where=where)
     found = msgspec.structs.replace(scope, count=scope.count + 1).plan(candidates)
     source = msgspec.structs.replace(scope, count=scope.count + len(keys)).plan(rows, Request())
     limit, offset = (None if count is None else plan_scalar(count, (), scope) for count in (select.limit, select.offset))
     # A Sort above would take all rows before it gives the first.  But volatile values must be sorted as they are shown.
-    is_sorted = not any(map(has_volatile, order))
+    is_sorted = not any(map(has_volatile, sorted_values(order)))
     locked = SkipLocked(
-        order=tuple([plan_scalar(element, source.columns, scope) for element in order]) if is_sorted else (),
+        order=plan_order(order, source.columns, scope) if is_sorted else (),
         columns=source.columns,
         estimate=found.estimate,
         source=source,

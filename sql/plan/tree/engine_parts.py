@@ -16,17 +16,16 @@ from dataclasses import replace
 from functools import cache, partial
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, conjunction, conjuncts_of, constant, is_typed, parameter, type_of
-from dsdb.sql.bind.guards import has_guarded_query
 from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
-from dsdb.sql.bind.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
 from dsdb.sql.catalog.virtual.indexes import layout_of
-from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.duckdb.guards import has_guarded_query
+from dsdb.sql.functions import FunctionKind
+from dsdb.sql.ir.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
+from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
+from dsdb.sql.ir.scalars import Call, ColumnRef, Scalar, conjunction, conjuncts_of, constant, parameter
 from dsdb.sql.plan.engine.select import SelectPlan, plan_select
 from dsdb.sql.plan.operators import (
     Adaptive,
@@ -126,21 +125,19 @@ def _key_search(source: BaseSource, read: OwnRead) -> KeySearch | None:
     return KeySearch(source.input_name, source.table, msgspec.structs.replace(plan), key_columns(source), int(budget))
 
 
-def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope, group: tuple[GroupElement, ...] = ()) -> EngineStep:
+def engine_step(source: Operator, outputs: Mapping[str, Scalar], scope: Scope, group: tuple[GroupElement, ...] = ()) -> EngineStep:
     """Make the operator that computes aggregates or window functions in the engine, over the rows of a plan.
 
     Raises EngineOnlyError in a trial that looks no rows up by an index, because the engine can then run the plan as well.
     """
     if scope.is_trial and not any(isinstance(each, Scan) and (each.index or each.search) for each in walk_plan(source)):
         raise EngineOnlyError("this aggregate or window function")
-    planning, operands = scope.planning, dict[str, exp.Expr]()
+    planning, operands = scope.planning, dict[str, Scalar]()
 
-    def awaited(node: exp.Expr) -> exp.Expr | None:
-        key = call_of(node)
-        is_call = isinstance(node, exp.Window | exp.Filter) or (key is not None and OVERLOADS[key].kind is not FunctionKind.SCALAR)
-        if is_call or not is_typed(node) or is_immediate(node):
+    def awaited(node: Scalar) -> Scalar | None:
+        if (isinstance(node, Call) and node.overload.kind is not FunctionKind.SCALAR) or is_immediate(node):
             return None
-        value = planning.new_column(type_of(node))
+        value = planning.new_column(node.type)
         operands[value.name] = node
         return value
 
@@ -158,8 +155,8 @@ def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope,
 
 
 def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index_ids: Mapping[str, int]) -> SelectPlan:
-    def passed(node: exp.Expr) -> exp.Expr | None:
-        return parameter(scope.outer[node.name], type_of(node)) if isinstance(node, exp.Column) and node.name in scope.outer else None
+    def passed(node: Scalar) -> Scalar | None:
+        return parameter(scope.outer[node.name], node.type) if isinstance(node, ColumnRef) and node.name in scope.outer else None
 
     tree = with_scalars_rewritten(query, passed) if scope.outer else query
     named = {table.name for table in find_relations(tree, TableInput)}

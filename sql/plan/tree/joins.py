@@ -18,15 +18,13 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_of, conjuncts_of, mark, type_of
-from dsdb.sql.bind.call_clauses import sort_keys
-from dsdb.sql.bind.relational import Block, Derived, Item, JoinSide, Select, TableInput
-from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile
 from dsdb.sql.bind.scalars.system_columns import with_key_conditions
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.properties import has_volatile
+from dsdb.sql.ir.relational import Block, Derived, Item, JoinSide, Select, TableInput
+from dsdb.sql.ir.rewriting import column_names, has_query
+from dsdb.sql.ir.scalars import Comparator, Scalar, SortKey, column_of, comparator_of, comparison, conjuncts_of, sorted_values
 from dsdb.sql.plan.estimates.selectivity import OTHER_SHARE
 from dsdb.sql.plan.operators import Arguments, Estimate, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Values
 from dsdb.sql.plan.rewrites.filters import rejects_nulls
@@ -48,7 +46,7 @@ _ONE_ROW = Values(columns=(), estimate=Estimate(1.0, 0.0, is_single=True), rows=
 class _Condition(NamedTuple):
     """A conjunct, and the columns of the items that it names."""
 
-    node: exp.Expr
+    node: Scalar
     names: frozenset[str]
 
 
@@ -82,7 +80,7 @@ def plan_from(block: Block, scope: Scope, request: Request) -> Operator:
         return filtered(_ONE_ROW, request.conditions, scope)
     conditions = [*(part for _, kind, on in operands if kind is JoinKind.INNER for part in on), *request.conditions]
     names = frozenset(block.item_columns)
-    joined, last = list[exp.Expr](), list[exp.Expr]()
+    joined, last = list[Scalar](), list[Scalar]()
     for condition in conditions:
         extra = as_join(condition, names, scope)
         operands += [] if extra is None else [(extra.item, JoinKind.INNER, [])]
@@ -94,9 +92,9 @@ def plan_from(block: Block, scope: Scope, request: Request) -> Operator:
     return filtered(_JoinSearch(operands, joined, scope).best(request), last, scope)
 
 
-def _operands(block: Block) -> list[tuple[Item, JoinKind, list[exp.Expr]]]:
+def _operands(block: Block) -> list[tuple[Item, JoinKind, list[Scalar]]]:
     """Return the items of FROM, each with its kind of join and its ON.  All items before a right or full join become one."""
-    found: list[tuple[Item, JoinKind, list[exp.Expr]]] = [(item, JoinKind.INNER, []) for item in block.items[:1]]
+    found: list[tuple[Item, JoinKind, list[Scalar]]] = [(item, JoinKind.INNER, []) for item in block.items[:1]]
     for at, (item, side, on) in enumerate(block.joins):
         if side.extends_left and at:
             found = [(Derived(Select((), block.first, block.joins[:at], is_star=True), f"before_{at}"), JoinKind.INNER, [])]
@@ -127,7 +125,7 @@ def nested_loop(outer: Operator, inner: Operator, arguments: Arguments, kind: Jo
 class _JoinSearch:
     """The search for the cheapest order of several items."""
 
-    def __init__(self, operands: Sequence[tuple[Item, JoinKind, list[exp.Expr]]], conditions: Sequence[exp.Expr], scope: Scope) -> None:
+    def __init__(self, operands: Sequence[tuple[Item, JoinKind, list[Scalar]]], conditions: Sequence[Scalar], scope: Scope) -> None:
         self._scope = scope
         own = [frozenset(node.columns) for node, _, _ in operands]
         self._names = frozenset[str]().union(*own)
@@ -139,10 +137,10 @@ class _JoinSearch:
         """Of the rows that are probably read.  For a few, a nested loop beats a hash join, which reads all of its inner plan."""
         self._order: Order = ()
 
-    def _condition(self, node: exp.Expr) -> _Condition:
+    def _condition(self, node: Scalar) -> _Condition:
         return _Condition(node, self._names & column_names([node]))
 
-    def _item(self, node: Item, names: frozenset[str], kind: JoinKind, on: Sequence[exp.Expr]) -> _Item:
+    def _item(self, node: Item, names: frozenset[str], kind: JoinKind, on: Sequence[Scalar]) -> _Item:
         if kind is JoinKind.LEFT and any(rejects_nulls(condition.node, names) for condition in self._conditions):
             self._conditions += tuple(map(self._condition, on))
             kind = JoinKind.INNER
@@ -172,7 +170,7 @@ class _JoinSearch:
 
     def _ordered(self, joined: _Joined, request: Request) -> _Joined:
         """Join items that give one row, until the item that has the order can follow.  The later joins keep it."""
-        names = column_names(request.order)
+        names = column_names(sorted_values(request.order))
         holder = next((at for at, item in enumerate(self._items) if names <= item.names and item.kind is JoinKind.INNER), None)
         while holder is not None:
             others = [self._added(joined, at) for at in self._ready(joined) if at != holder]
@@ -251,7 +249,7 @@ class _JoinSearch:
             if scope.is_trial and scope.planning.items_planned > ITEMS_PLANNED_MAX:
                 raise EngineOnlyError("a join of so many tables")
             node, request = self._items[at].node, ordered._replace(conditions=_nodes(conditions))
-            may_sort = request.rows < ALL_ROWS and all(column_of(each.this) for each in request.order)
+            may_sort = request.rows < ALL_ROWS and all(column_of(each.value) for each in request.order)
             if scope.is_trial and isinstance(node, TableInput) and (may_sort or has_query(*request.conditions)):
                 # A query may sort the table's rows, so that the joins work only for the first.  Or a sub-query may pin its key.
                 node = Derived(Select(first=node, is_star=True), f"of_{node.name}")
@@ -272,7 +270,7 @@ class _JoinSearch:
         pairs = [sides for each in others if (sides := self._sides(each, item)) is not None]
         rest = [each for each in others if self._sides(each, item) is None]
 
-        def joined(inner: Operator, pairs: Sequence[tuple[exp.Expr, exp.Expr]]) -> HashJoin:
+        def joined(inner: Operator, pairs: Sequence[tuple[Scalar, Scalar]]) -> HashJoin:
             columns, ours, theirs = outer.columns + inner.columns, outer.estimate, inner.estimate
             conditions = tuple([plan_scalar(each, columns, scope) for each in rest])
             count = (max(ours.rows, theirs.rows) if rows is None else rows) if pairs else ours.rows * theirs.rows
@@ -292,7 +290,7 @@ class _JoinSearch:
             )
 
         plans: list[Operator] = [joined(self._plan(at, own, WHOLE, scope), pairs)]
-        merged = next((pair for pair in pairs if self._order and _may_merge(pair, self._order[0].this)), None)
+        merged = next((pair for pair in pairs if self._order and _may_merge(pair, self._order[0].value)), None)
         if merged is not None and item.may_repeat and scope.is_trial and outer.estimate.rows * self._share >= MERGED_ROWS_MIN:
             with suppress(NoOrderError):
                 inner, arguments = self._from_first_key(at, own, merged)
@@ -301,33 +299,33 @@ class _JoinSearch:
                 cost = join.estimate.cost + inner.estimate.cost * (1 / OTHER_SHARE - 1)
                 estimate = join.estimate._replace(cost=cost, startup=outer.estimate.startup + inner.estimate.startup)
                 fields: dict[str, Any] = msgspec.structs.asdict(join) | {"estimate": estimate}
-                plans.append(MergeJoin(**fields, arguments=arguments, is_descending=sort_keys(self._order)[0].is_descending))
+                plans.append(MergeJoin(**fields, arguments=arguments, is_descending=self._order[0].is_descending))
         return plans
 
-    def _from_first_key(self, at: int, own: Sequence[_Condition], keys: tuple[exp.Expr, exp.Expr]) -> tuple[Operator, Arguments]:
+    def _from_first_key(self, at: int, own: Sequence[_Condition], keys: tuple[Scalar, Scalar]) -> tuple[Operator, Arguments]:
         """Plan an item in the order of the search, from the value of an outer key on.  Raises NoOrderError."""
-        (ours, theirs), is_descending = keys, sort_keys(self._order)[0].is_descending
-        scope, arguments = self._scope.with_arguments([ours.name])
-        bound = mark((exp.LTE if is_descending else exp.GTE)(this=copy_of(theirs), expression=copy_of(ours)), BOOL)
-        order = exp.Ordered(this=copy_of(theirs), desc=is_descending, nulls_first=is_descending)
+        (ours, theirs), is_descending = keys, self._order[0].is_descending
+        scope, arguments = self._scope.with_arguments(column_names([ours]))
+        bound = comparison(Comparator.LE if is_descending else Comparator.GE, theirs, ours).with_type(BOOL)
+        order = SortKey(theirs, is_descending, nulls_first=is_descending)
         return scope.plan(self._items[at].node, Request((*_nodes(own), bound), (order,))), arguments
 
-    def _sides(self, condition: exp.Expr, item: _Item) -> tuple[exp.Expr, exp.Expr] | None:
+    def _sides(self, condition: Scalar, item: _Item) -> tuple[Scalar, Scalar] | None:
         """Return the operands of an equality between earlier items and an item, in this order."""
-        if not isinstance(condition, exp.EQ) or has_query(condition) or has_volatile(condition):
+        if comparator_of(condition) is not Comparator.EQ or has_query(condition) or has_volatile(condition):
             return None
-        for outer, inner in ((condition.this, condition.expression), (condition.expression, condition.this)):
+        for outer, inner in (condition.operands, condition.operands[::-1]):
             if item.names.isdisjoint(column_names([outer])) and self._names & column_names([inner]) <= item.names:
                 return outer, inner
         return None
 
 
-def _may_merge(keys: tuple[exp.Expr, exp.Expr], sorted_by: exp.Expr) -> bool:
+def _may_merge(keys: tuple[Scalar, Scalar], sorted_by: Scalar) -> bool:
     """Tell whether a join's keys are columns whose datums compare directly, and the outer one orders the rows."""
     ours, theirs = keys
     are_columns = column_of(theirs) is not None and column_of(ours) is not None and column_of(ours) == column_of(sorted_by)
-    return are_columns and type_of(ours).kind is type_of(theirs).kind and not any(comparison_key(type_of(key)) for key in keys)
+    return are_columns and ours.type.kind is theirs.type.kind and not any(comparison_key(key.type) for key in keys)
 
 
-def _nodes(conditions: Iterable[_Condition]) -> tuple[exp.Expr, ...]:
+def _nodes(conditions: Iterable[_Condition]) -> tuple[Scalar, ...]:
     return tuple([condition.node for condition in conditions])

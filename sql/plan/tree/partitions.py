@@ -11,23 +11,19 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, column_of, mark, type_of
-from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.partitioning import PartitionStrategy
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.rewriting import column_names, with_columns
+from dsdb.sql.ir.scalars import Comparator, Scalar, SortKey, column, column_of, comparator_of, comparison, sorted_values
 from dsdb.sql.plan.access.pruning import Pruning
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.partition_groups import leaf_source, storage_of
-from dsdb.sql.plan.estimates.estimate import StatisticsOf
-from dsdb.sql.plan.estimates.selectivity import ALIKE_RATIO
+from dsdb.sql.plan.estimates.selectivity import ALIKE_RATIO, StatisticsOf
 from dsdb.sql.plan.operators import Estimate, Operator, PartitionScan, Project, Scan, Sort, Values
 from dsdb.sql.plan.tree.results import blocking
-from dsdb.sql.plan.tree.scalars import filtered, is_immediate, plan_scalar, projected
+from dsdb.sql.plan.tree.scalars import filtered, is_immediate, plan_order, plan_scalar, projected
 from dsdb.sql.plan.tree.scans import plan_scan
 from dsdb.sql.plan.tree.scope import ALL_ROWS, NoOrderError, Planning, Request, Scope
 from dsdb.sql.statistics.table import TableStatistics
@@ -50,7 +46,7 @@ def plan_partitions(source: BaseSource, scope: Scope, request: Request) -> Opera
     conditions, planning = source.conditions(request.conditions), scope.planning
     immediate, awaited = [each for each in conditions if is_immediate(each)], [each for each in conditions if not is_immediate(each)]
     pruning = Pruning(source, [plan_scalar(each, source.positions, scope) for each in immediate])
-    used = (planning.used if request.columns is None else request.columns) | column_names([*awaited, *request.order])
+    used = (planning.used if request.columns is None else request.columns) | column_names([*awaited, *sorted_values(request.order)])
     columns = tuple([name for name in source.positions if name in used])
     if not pruning.tree.leaves:
         return Values(columns=columns, estimate=Estimate(0.0, 0.0, is_single=True), rows=())
@@ -70,7 +66,7 @@ def plan_partitions(source: BaseSource, scope: Scope, request: Request) -> Opera
         plans=plans,
         sample=sample,
         count=count,
-        order=tuple([plan_scalar(each, columns, scope) for each in request.order]),
+        order=plan_order(request.order, columns, scope),
         is_descending=is_descending,
         is_correlated=bool(scope.outer) or scope.count > planning.parameter_count,
     )
@@ -83,7 +79,7 @@ def _expected(pruning: Pruning, scope: Scope) -> tuple[Sequence[TableDescriptor]
     if not pruning.conditions:
         return every, len(every)
     if not all(map(assumptions.may_evaluate, pruning.conditions)):
-        is_pinned = pruning.is_single or all(isinstance(each, exp.EQ | exp.NullSafeEQ) for each in pruning.conditions)
+        is_pinned = pruning.is_single or all(comparator_of(each) in (Comparator.EQ, Comparator.NOT_DISTINCT) for each in pruning.conditions)
         return every, 1.0 if is_pinned else max(len(every) * UNKNOWN_SHARE, 1.0)
     leaves = assumptions.peek(pruning.leaves) or every[-1:]
     if not pruning.is_single:
@@ -91,14 +87,14 @@ def _expected(pruning: Pruning, scope: Scope) -> tuple[Sequence[TableDescriptor]
     return leaves, len(leaves)
 
 
-def _direction(source: BaseSource, order: Sequence[exp.Expr]) -> bool | None:
+def _direction(source: BaseSource, order: Sequence[SortKey]) -> bool | None:
     """Return whether an order begins with the descending or the ascending key of all levels; None if it does neither."""
     tree = source.tree
     if not order or tree is None or len(source.operands) > 1 or not tree.memo(_has_only_ranges):
         return None
-    value, is_descending, _ = sort_keys(order)[0]
+    value, is_descending = order[0].value, order[0].is_descending
     is_key = column_of(value) is not None and column_of(value) == column_of(source.operands[0])
-    return is_descending if is_key and compare_alike(type_of(value), tree.operands[0].type) else None
+    return is_descending if is_key and compare_alike(value.type, tree.operands[0].type) else None
 
 
 def _has_only_ranges(tree: PartitionTree) -> bool:
@@ -169,7 +165,7 @@ class _LeafPlans:
             plan = self._planned(leaf, inner, self._request)
         except NoOrderError:
             rows = self._planned(leaf, inner, self._request._replace(order=(), rows=ALL_ROWS))
-            order = tuple([plan_scalar(each, rows.columns, self._scope) for each in self._request.order])
+            order = plan_order(self._request.order, rows.columns, self._scope)
             plan = Sort(columns=rows.columns, estimate=blocking(rows.estimate, (), self._scope), source=rows, order=order)
         return _Known(plan, assumptions, tuple(inner.statistics.values()))
 
@@ -183,9 +179,10 @@ class _LeafPlans:
         return projected(plan_scan(source, scope, request._replace(conditions=conditions)), outputs, scope)
 
 
-def _for_leaf(condition: exp.Expr, source: BaseSource) -> exp.Expr:
+def _for_leaf(condition: Scalar, source: BaseSource) -> Scalar:
     """Replace IS NOT DISTINCT FROM, by which locks find a row again, by an equality if the leaf's column has no NULL."""
-    position = source.positions.get(column_of(condition.this) or "") if isinstance(condition, exp.NullSafeEQ) else None
+    is_null_safe = comparator_of(condition) is Comparator.NOT_DISTINCT
+    position = source.positions.get(column_of(condition.operands[0]) or "") if is_null_safe else None
     if position is None or source.table.columns[position].nullable:
         return condition
-    return mark(exp.EQ(this=copy_of(condition.this), expression=copy_of(condition.expression)), BOOL)
+    return comparison(Comparator.EQ, *condition.operands).with_type(BOOL)

@@ -6,15 +6,17 @@ it.  If the row executor can run such a part too, both plans stand below an `Ada
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple, assert_never
 
 import msgspec
 
-from dsdb.sql.bind.bound import CellValue, column_for, column_of
-from dsdb.sql.bind.guards import has_guarded_query
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import (
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.duckdb.guards import has_guarded_query
+from dsdb.sql.ir.properties import has_effects
+from dsdb.sql.ir.relational import (
     CommonTable,
     Compound,
     CteReference,
@@ -29,8 +31,8 @@ from dsdb.sql.bind.relational import (
     TableInput,
     ValuesList,
 )
-from dsdb.sql.bind.rewriting import find_relations, has_effects, with_columns
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.ir.rewriting import find_relations, with_columns
+from dsdb.sql.ir.scalars import CellValue, column_for, column_of, with_sorted_values
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.operators import (
     CteScan,
@@ -178,7 +180,7 @@ def _plan_effects(select: Select, scope: Scope, request: Request) -> Operator | 
 def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Operator:
     names, is_union = node.columns, node.operator is SetOperator.UNION
     # Only in a trial can both sides take a request: the engine's operator takes one for items of FROM alone.
-    if request.order and not (scope.is_trial and is_union and all(column_of(each.this) for each in request.order)):
+    if request.order and not (scope.is_trial and is_union and all(column_of(each.value) for each in request.order)):
         raise NoOrderError
     below = [each for each in request.conditions if scope.is_trial and may_filter_sides(node, each)]
     pushed = Request(tuple(below), request.order, request.rows if is_union else ALL_ROWS) if scope.is_trial else WHOLE
@@ -202,7 +204,8 @@ def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Opera
 def _plan_side(side: Query, names: tuple[str, ...], scope: Scope, request: Request) -> Operator:
     """Plan a side of a set operation, for a request on the columns that correspond to its own by position."""
     outputs = {name: scope.planning.column(own) for name, own in zip(names, side.columns)} if request.conditions or request.order else {}
-    conditions, order = (tuple([with_columns(node, outputs) for node in nodes]) for nodes in (request.conditions, request.order))
+    renamed = partial(with_columns, values=outputs)
+    conditions, order = tuple(map(renamed, request.conditions)), with_sorted_values(request.order, renamed)
     return scope.plan(side, Request(conditions, order, request.rows))
 
 

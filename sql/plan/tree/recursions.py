@@ -7,7 +7,7 @@ first runs the recursion to its end.  The row executor takes each step only when
 import itertools
 from collections.abc import Iterator
 
-from dsdb.sql.bind.relational import Block, CommonTable, CteReference, Modify, Relational, Select
+from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Modify, Relational, Select
 
 
 def needs_lazy_steps(cte: CommonTable, holder: Relational) -> bool:

@@ -13,30 +13,31 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property, partial
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import (
-    arguments_of,
-    balanced,
-    call_of,
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.ir.properties import has_volatile, is_effect, is_harmless
+from dsdb.sql.ir.rewriting import column_names, has_query, nodes_in
+from dsdb.sql.ir.scalars import (
+    Call,
+    ColumnRef,
+    Comparator,
+    Constant,
+    Or,
+    Scalar,
+    SortKey,
     column,
+    comparator_of,
+    comparison,
     conjuncts_of,
+    connected,
     constant,
-    constant_of,
     disjuncts_of,
-    has_value,
-    mark,
+    negated,
     null_test,
     routine_of,
+    with_sorted_values,
 )
-from dsdb.sql.bind.call_clauses import sort_keys
-from dsdb.sql.bind.facts import OUTER_COLUMN
-from dsdb.sql.bind.queries.row_security import is_harmless
-from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_effect, nodes_in
-from dsdb.sql.bind.scalars.conditions import negated
-from dsdb.sql.catalog.virtual.system_tables import is_virtual
-from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.plan.access.constraints import Items
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.inverted_paths import InvertedPath, inverted_path
@@ -45,7 +46,8 @@ from dsdb.sql.plan.access.nearest_paths import nearest_order
 from dsdb.sql.plan.access.spans import KeyAccess, key_access, skipping_access
 from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT, Selectivity
 from dsdb.sql.plan.operators import EngineWork, Estimate, Operator, Scan, Values
-from dsdb.sql.plan.tree.scalars import appended, filtered, is_immediate, plan_scalar, projected
+from dsdb.sql.plan.rewrites.conditions import with_new_parts
+from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, EngineOnlyError, NoOrderError, OwnRead, Request, Scope
 from dsdb.sql.plan.tree.virtual_scans import plan_virtual_scan
 from dsdb.sql.table.table_rows import rows_of
@@ -77,7 +79,7 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     if not source.is_stored and not is_virtual(source.table):
         raise EngineOnlyError(f'reading "{source.table.name}"')
     conditions = source.conditions(request.conditions)
-    if any(has_value(each) and constant_of(each) is not True for each in conditions):
+    if any(isinstance(each, Constant) and each.value is not True for each in conditions):
         return Values(columns=tuple(source.positions), estimate=Estimate(0.0, 0.0, is_single=True), rows=())
     if not source.is_stored:
         return plan_virtual_scan(source, scope, request)
@@ -100,16 +102,16 @@ def own_read(source: BaseSource, scope: Scope) -> OwnRead:
     return known[source.input_name]
 
 
-def _is_own(condition: exp.Expr, source: BaseSource) -> bool:
+def _is_own(condition: Scalar, source: BaseSource) -> bool:
     return is_immediate(condition) and not has_volatile(condition) and column_names([condition]) <= source.positions.keys()
 
 
-def may_match_index(condition: exp.Expr, scope: Scope) -> bool:
+def may_match_index(condition: Scalar, scope: Scope) -> bool:
     """Tell whether a condition awaits only immutable functions, on the columns of a table that has indexes with such functions."""
     tables = [source for source in scope.planning.sources.values() if source.names is not None]
     if not tables or has_query(condition):
         return False
-    awaited = [routine_of(node) for node in walk(condition) if is_effect(node)]
+    awaited = [routine_of(node) for node in nodes_in(condition) if is_effect(node)]
     names = column_names([condition]).difference(scope.outer)
     are_immutable = bool(awaited) and all(each is not None and each.routine.volatility == "i" for each in awaited)
     return are_immutable and any(names and names <= source.positions.keys() for source in tables)
@@ -128,7 +130,7 @@ class _Path(msgspec.Struct, frozen=True):
 class _TableReads:
     """The ways to read one table for one request.  awaited: the conditions that are tested above the scans."""
 
-    def __init__(self, source: BaseSource, scope: Scope, request: Request, awaited: Sequence[exp.Expr]) -> None:
+    def __init__(self, source: BaseSource, scope: Scope, request: Request, awaited: Sequence[Scalar]) -> None:
         self._source, self._scope, self._request, self._awaited = source, scope, request, awaited
         used = scope.planning.used if request.columns is None else request.columns
         self._needed = {name for name in source.positions if name in used} | column_names(awaited).intersection(source.positions)
@@ -139,7 +141,7 @@ class _TableReads:
     def _selectivity(self) -> Selectivity:
         return self._scope.planning.selectivity(self._source)
 
-    def cheapest(self, conditions: Sequence[exp.Expr]) -> Operator:
+    def cheapest(self, conditions: Sequence[Scalar]) -> Operator:
         """Return the cheapest plan for planned conditions.  Raises NoOrderError."""
         source, order = self._source, self._request.order
         access = key_access(source.table, conditions, source.positions)
@@ -164,7 +166,7 @@ class _TableReads:
 
     def _by_keys(self, access: KeyAccess) -> Scan:
         """Return the scan of whole keys.  It rests on statistics only if it filters the rows of a join."""
-        is_inner = any(map(_is_correlated, access.taken))
+        is_inner = any(map(is_correlated, access.taken))
         selectivity = self._selectivity if is_inner and access.residual else self._scope.planning.selectivity(self._source, is_blind=True)
         path = self._path(access, None, selectivity)
         rows = path.read * selectivity.share(access.residual)
@@ -172,9 +174,7 @@ class _TableReads:
 
     # ---- Single scans ----
 
-    def _scans(
-        self, conditions: Sequence[exp.Expr], order: Sequence[exp.Expr], access: KeyAccess | None = None
-    ) -> tuple[list[Scan], float]:
+    def _scans(self, conditions: Sequence[Scalar], order: Sequence[SortKey], access: KeyAccess | None = None) -> tuple[list[Scan], float]:
         """Return the scans that give an order, and the rows that pass the conditions."""
         source, planning = self._source, self._scope.planning
         table, positions = source.table, source.positions
@@ -186,7 +186,7 @@ class _TableReads:
             search = None if access.is_point else inverted_path(table, [*conditions, *indexed], positions, source.names)
         paths = [*self._paths(access, None), *[path for index in indexes for path in self._paths(index.access, index)]]
         rows = min(self._selectivity.rows * self._selectivity.share(conditions), *[path.read for path in paths])
-        rows = rows if any(map(_is_correlated, conditions)) else max(rows, 1.0)
+        rows = rows if any(map(is_correlated, conditions)) else max(rows, 1.0)
         work, scans = self._engine_work(paths, conditions), []
         for path in paths:
             if order and not path.access.is_single:
@@ -225,14 +225,14 @@ class _TableReads:
     def _is_covering(self, path: _Path) -> bool:
         return path.index is not None and (self._needed | column_names(path.access.residual)).issubset(path.index.columns)
 
-    def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[exp.Expr]) -> EngineWork:
+    def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[Scalar]) -> EngineWork:
         """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
         usable = [path for path in paths if path.index is None or (self._is_covering(path) and path.index.is_narrowed)]
-        usable = [path for path in usable if not path.skips and not any(map(_is_correlated, path.access.taken))]
+        usable = [path for path in usable if not path.skips and not any(map(is_correlated, path.access.taken))]
         total, best = self._selectivity.rows, min(usable, key=lambda path: (path.read, path.index is None), default=None)
         read, index = (total, None) if best is None else (min(total, best.read), best.index)
-        joining = [each for each in conditions if isinstance(each, exp.EQ) or not _is_correlated(each)]
-        pairs = total * self._selectivity.share(joining) if any(map(_is_correlated, conditions)) else 0.0
+        joining = [each for each in conditions if comparator_of(each) is Comparator.EQ or not is_correlated(each)]
+        pairs = total * self._selectivity.share(joining) if any(map(is_correlated, conditions)) else 0.0
         return EngineWork(
             read * max(len(self._needed | column_names(conditions)), 1), pairs, None if index is None else index.index.index_id
         )
@@ -276,7 +276,7 @@ class _TableReads:
             in_engine=work,
         )
 
-    def _searching(self, scan: Scan, search: InvertedPath, conditions: Sequence[exp.Expr], path: _Path) -> Scan:
+    def _searching(self, scan: Scan, search: InvertedPath, conditions: Sequence[Scalar], path: _Path) -> Scan:
         """Return a scan of a table that finds its rows by inverted indexes.  These give the order of the primary key."""
         read, startup = max(path.read * SEARCH_SHARE, 1.0), SEARCH_SPANS * SPAN_COST
         share = self._selectivity.share([each for each in scan.conditions if not any(each is other for other in search.conditions)])
@@ -289,7 +289,7 @@ class _TableReads:
             estimate=Estimate(max(read * share, 1.0), startup + read * (1 + LOOKUP_COST), startup),
         )
 
-    def _by_distance(self, conditions: Sequence[exp.Expr], access: KeyAccess) -> list[Operator]:
+    def _by_distance(self, conditions: Sequence[Scalar], access: KeyAccess) -> list[Operator]:
         """Return the scan by a vector index, if there is one.  It has no entries, so it also serves reads that are older than it."""
         source, scope = self._source, self._scope
         plan = partial(plan_scalar, columns=source.positions, scope=scope)
@@ -303,35 +303,35 @@ class _TableReads:
 
     # ---- Several scans ----
 
-    def _unions(self, conditions: Sequence[exp.Expr], rows: float, *, may_nest: bool = True) -> Iterator[Operator]:
+    def _unions(self, conditions: Sequence[Scalar], rows: float, *, may_nest: bool = True) -> Iterator[Operator]:
         """Yield a union for each OR whose branches all narrow some index.  Branches with the same subjects stay together."""
         order = self._request.order
         for at, condition in enumerate(conditions):
-            by_subjects: dict[frozenset[object], list[exp.Expr]] = {}
-            for branch in disjuncts_of(condition) if isinstance(condition, exp.Or) else ():
-                by_subjects.setdefault(_subjects(branch), []).append(copy_of(branch))
+            by_subjects: dict[frozenset[object], list[Scalar]] = {}
+            for branch in disjuncts_of(condition) if isinstance(condition, Or) else ():
+                by_subjects.setdefault(_subjects(branch), []).append(branch)
             if not 2 <= len(by_subjects) <= UNION_SCANS_MAX or any(map(has_volatile, conditions)):
                 continue
-            parts, before = list[tuple[Sequence[exp.Expr], Sequence[exp.Expr]]](), list[exp.Expr]()
+            parts, before = list[tuple[Sequence[Scalar], Sequence[SortKey]]](), list[Scalar]()
             for branches in by_subjects.values():
-                own = balanced(exp.Or, branches)
+                own = with_new_parts(connected(Or, branches))
                 parts.append(([*conditions[:at], *before, *conjuncts_of(own), *conditions[at + 1 :]], order))
-                before.append(mark(exp.NullSafeNEQ(this=copy_of(own), expression=constant(True, BOOL)), BOOL, nullable=False))
+                before.append(comparison(Comparator.DISTINCT, own, constant(True, BOOL)))
             yield from self._appended(parts, order, rows, may_nest=may_nest)
 
-    def _with_nulls_apart(self, conditions: Sequence[exp.Expr], rows: float) -> list[Operator]:
+    def _with_nulls_apart(self, conditions: Sequence[Scalar], rows: float) -> list[Operator]:
         """Return the plan for an order whose first column has its NULLs at the other end than keys have."""
         order = self._request.order
-        value, is_descending, nulls_first = sort_keys(order)[0]
-        if not isinstance(value, exp.Column) or nulls_first == is_descending:
+        value, nulls_first = order[0].value, order[0].nulls_first
+        if not isinstance(value, ColumnRef) or nulls_first == order[0].is_descending:
             return []
-        nulls, others = ([*conditions, null_test(copy_of(value))], order[1:]), ([*conditions, negated(null_test(copy_of(value)))], order)
+        nulls, others = ([*conditions, null_test(value)], order[1:]), ([*conditions, negated(null_test(value))], order)
         return self._appended([nulls, others] if nulls_first else [others, nulls], (), rows)
 
     def _appended(
         self,
-        parts: Sequence[tuple[Sequence[exp.Expr], Sequence[exp.Expr]]],
-        order: Sequence[exp.Expr],
+        parts: Sequence[tuple[Sequence[Scalar], Sequence[SortKey]]],
+        order: Sequence[SortKey],
         rows: float,
         *,
         may_nest: bool = False,
@@ -361,22 +361,22 @@ def key_columns(source: BaseSource) -> tuple[str, ...]:
     return tuple([names[position] for position in rows_of(source.table).key_positions])
 
 
-def _order_of(path: _Path, order: Sequence[exp.Expr], positions: dict[str, int]) -> KeyOrder | None:
+def _order_of(path: _Path, order: Sequence[SortKey], positions: dict[str, int]) -> KeyOrder | None:
     access, index = path.access, path.index
     if access.is_scattered and access.table.primary.buckets > BUCKETS_MERGED_MAX:
         return None
-    return key_order(order, positions, access) if index is None else key_order(list(map(index.translated, order)), index.columns, access)
+    return (
+        key_order(order, positions, access)
+        if index is None
+        else key_order(with_sorted_values(order, index.translated), index.columns, access)
+    )
 
 
-def _subjects(condition: exp.Expr) -> frozenset[object]:
+def _subjects(condition: Scalar) -> frozenset[object]:
     """Return the columns that a condition tests, and the calls on them, which may have indexes of their own."""
-    calls = [each for part in conjuncts_of(condition) for each in arguments_of(part) if call_of(each) and column_names([each])]
+    calls = [each for part in conjuncts_of(condition) for each in part.operands if isinstance(each, Call) and column_names([each])]
     return frozenset([*column_names([condition]), *calls])
 
 
 def _is_narrowed(scan: Scan) -> bool:
     return scan.search is not None or (scan.access.is_narrowed if scan.index is None else scan.index.is_narrowed)
-
-
-def _is_correlated(condition: exp.Expr) -> bool:
-    return any(map(OUTER_COLUMN.is_on, nodes_in(condition)))

@@ -14,26 +14,15 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, column_of, parameter_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, Select, TableInput, ValuesList
-from dsdb.sql.bind.rewriting import (
-    Tree,
-    column_names,
-    find_relations,
-    free_columns,
-    has_effects,
-    has_volatile,
-    is_effect,
-    nodes_in,
-    reads_session,
-    relations_in,
-)
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
+from dsdb.sql.ir.properties import has_effects, has_volatile, reads_session
+from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, Select, TableInput, ValuesList
+from dsdb.sql.ir.rewriting import Tree, column_names, find_relations, free_columns, nodes_in, relations_in
+from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar, SortKey, column, column_of
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.partition_groups import GROUPS_MAX, groups_of
@@ -47,7 +36,7 @@ from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
-Order: TypeAlias = tuple[exp.Expr, ...]
+Order: TypeAlias = tuple[SortKey, ...]
 """The elements of an ORDER BY."""
 
 ALL_ROWS = float("inf")
@@ -96,7 +85,7 @@ class Request(NamedTuple):
     columns: of a table, the only ones that are needed; None for all that the statement uses.
     """
 
-    conditions: tuple[exp.Expr, ...] = ()
+    conditions: tuple[Scalar, ...] = ()
     order: Order = ()
     rows: float = ALL_ROWS
     columns: frozenset[str] | None = None
@@ -155,7 +144,7 @@ class Planning:
         """Whether nextval() is the only effect, and nothing can observe when it is called."""
         self.lazy_recursions: set[str] = set()
         """The names of the recursive queries that only the row executor may run."""
-        self.counts: dict[int, tuple[exp.Expr, float]] = {}
+        self.counts: dict[int, tuple[Scalar, float]] = {}
         """Cache of the values of LIMITs and OFFSETs, by the ids of their scalars."""
         self.own_reads: dict[str, OwnRead] = {}
         """Cache, by input name."""
@@ -169,7 +158,7 @@ class Planning:
             for relation in relations_in(tree):
                 self._note_relation(relation)
         for node in [node for source in sources for condition in source.conditions() for node in nodes_in(condition)]:
-            if isinstance(node, exp.Parameter):
+            if isinstance(node, Parameter | Constant):
                 self._note(node)
         assumptions.count = self.parameter_count
 
@@ -177,7 +166,7 @@ class Planning:
         if isinstance(node, Query):
             self.lazy_recursions.update(cte.name for cte in node.ctes if needs_lazy_steps(cte, node))
         if isinstance(node, Block):
-            self.types.update({name: type_of(value) for name, value in node.outputs})
+            self.types.update({name: value.type for name, value in node.outputs})
             self._origins.update({name: own for name, value in node.outputs if (own := column_of(value)) not in (None, name) and own})
         elif isinstance(node, Modify):
             self.write_count += 1
@@ -187,13 +176,15 @@ class Planning:
             if node.table is not None:
                 self.parameter_count = max(self.parameter_count, node.table.parameter_count)
 
-    def _note(self, node: exp.Expr) -> None:
-        if isinstance(node, exp.Column):
+    def _note(self, node: Scalar) -> None:
+        if isinstance(node, ColumnRef):
             self.used.add(name := node.name)
-            self.types.setdefault(name, type_of(node))
-        elif isinstance(node, exp.Parameter):
-            self.parameter_count = max(self.parameter_count, (parameter_of(node) or 0))
-        elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):
+            self.types.setdefault(name, node.type)
+        elif isinstance(node, Parameter):
+            self.parameter_count = max(self.parameter_count, node.number)
+        elif isinstance(node, Constant):
+            self.parameter_count = max(self.parameter_count, node.parameter or 0)
+        elif isinstance(node, Call) and (reads_session(node) or (node.overload.has_effect and node.name != NEXT_VALUE)):
             self.only_numbers = False
 
     def finish(self) -> None:
@@ -247,7 +238,7 @@ class Planning:
         found = self._stored_column(name)
         return found and self.selectivity(found[0]).distinct(found[1])
 
-    def groups(self, keys: Sequence[exp.Expr], rows: float) -> float:
+    def groups(self, keys: Sequence[Scalar], rows: float) -> float:
         """Return how many combinations of some keys' values there are among some rows."""
         groups = 1.0
         for name in sorted(column_names(keys)) if rows > 1 else ():
@@ -260,14 +251,14 @@ class Planning:
                 groups *= distinct_left(distinct, min(rows, own.plan.estimate.rows) if own else rows, self.selectivity(found[0]).rows)
         return min(max(groups, 1.0), rows)
 
-    def column(self, name: str) -> exp.Expr:
+    def column(self, name: str) -> ColumnRef:
         """Make the node for a used column or an output."""
         return column(name, self.types[name], nullable=True)
 
-    def new_column(self, type_: SqlType, like: exp.Expr | None = None) -> exp.Expr:
+    def new_column(self, type_: SqlType, like: Scalar | None = None) -> ColumnRef:
         """Make the node for a column that the plan adds.  like: the scalar whose values it has."""
         name = f"v{next(self._numbers)}"
-        if isinstance(like, exp.Column):
+        if isinstance(like, ColumnRef):
             self._origins[name] = like.name
         self.types[name] = type_
         self.used.add(name)
@@ -279,7 +270,7 @@ def rows_id_of(table: TableDescriptor) -> int:
     return table.table_id if table.partition_key is None and table.partition_of is None else -1
 
 
-def _needed_as_parameters(selects: Sequence[Select]) -> list[exp.Expr]:
+def _needed_as_parameters(selects: Sequence[Select]) -> list[Scalar]:
     """Return the scalars of some SELECTs in which the engine takes no column of an outer row.
 
     It refuses one in LIMIT and OFFSET.  And it runs a sub-query once for all outer rows with equal values, which would share their draws.

@@ -12,41 +12,37 @@ from collections.abc import Sequence, Set
 from dataclasses import replace
 from typing import NamedTuple
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import arguments_of, call_of, conjunction, conjuncts_of, disjuncts_of, mark, type_of
-from dsdb.sql.bind.queries.outer_aggregates import is_grouped
-from dsdb.sql.bind.relational import Derived, Item, Output, Quantified, Select, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_volatile, rewritten
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.properties import has_volatile, is_grouped, is_volatile
+from dsdb.sql.ir.relational import Derived, Item, Output, Quantified, Select, SubQuery, SubQueryKind, own_nodes
+from dsdb.sql.ir.rewriting import column_names, has_query, rewritten
+from dsdb.sql.ir.scalars import Call, Comparator, InList, Or, Scalar, comparator_of, comparison, conjunction, conjuncts_of, disjuncts_of
 from dsdb.sql.plan.access.constraints import may_constrain
 from dsdb.sql.plan.tree.scope import Scope
-from dsdb.sql.types.sql_type import BOOL
 
 
 class JoinedQuery(NamedTuple):
     """The item and the conditions that take the place of a condition."""
 
     item: Item
-    conditions: Sequence[exp.Expr]
+    conditions: Sequence[Scalar]
 
 
-def as_join(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery | None:
+def as_join(condition: Scalar, names: Set[str], scope: Scope) -> JoinedQuery | None:
     """Return the join for a conjunct of WHERE; None if it has no such form.  names: the columns of FROM."""
     if not has_query(condition):
         return None
     if isinstance(condition, SubQuery):
         return _of_exists(condition, names, scope) if condition.kind is SubQueryKind.EXISTS else None
     if isinstance(condition, Quantified):
-        query = condition.rows.query
-        if not condition.is_in or not names.isdisjoint(column_names([query])) or names.isdisjoint(column_names([condition.this])):
+        value, query = condition.operands[0], condition.rows.query
+        if not condition.is_in or not names.isdisjoint(column_names([query])) or names.isdisjoint(column_names([value])):
             return None
         # A join would evaluate the left side for each pair of rows.
-        if has_volatile(condition.this):
+        if has_volatile(value):
             return None
         found = scope.planning.column(query.columns[0])
         scope.planning.used.add(found.name)
-        return _distinct(Select(first=Derived(query, f"in_{found.name}")), [(condition.this, found)], scope)
+        return _distinct(Select(first=Derived(query, f"in_{found.name}")), [(value, found)], scope)
     return _of_values(condition, names, scope)
 
 
@@ -58,7 +54,7 @@ def _of_exists(exists: SubQuery, names: Set[str], scope: Scope) -> JoinedQuery |
         return None
     own, pairs, local = set(query.item_columns), [], []
     for condition in conjuncts_of(query.where):
-        sides = [condition.this, condition.expression] if isinstance(condition, exp.EQ) and not has_query(condition) else []
+        sides = condition.operands if comparator_of(condition) is Comparator.EQ and not has_query(condition) else ()
         found = [(outer, inner) for outer, inner in zip(sides, sides[::-1]) if _is_of(outer, names, own) and _is_of(inner, own, names)]
         pairs += found
         local += [] if found else [condition]
@@ -66,41 +62,46 @@ def _of_exists(exists: SubQuery, names: Set[str], scope: Scope) -> JoinedQuery |
     return _distinct(rows, pairs, scope) if pairs and names.isdisjoint(column_names([rows])) else None
 
 
-def _is_of(node: exp.Expr, names: Set[str], others: Set[str]) -> bool:
+def _is_of(node: Scalar, names: Set[str], others: Set[str]) -> bool:
     named = column_names([node])
     return not named.isdisjoint(names) and named.isdisjoint(others)
 
 
-def _distinct(rows: Select, pairs: Sequence[tuple[exp.Expr, exp.Expr]], scope: Scope) -> JoinedQuery:
+def _distinct(rows: Select, pairs: Sequence[tuple[Scalar, Scalar]], scope: Scope) -> JoinedQuery:
     """Join the distinct values of some rows.  pairs: each outer value with the inner one that it must equal."""
-    values = [scope.planning.new_column(type_of(inner), like=inner) for _, inner in pairs]
+    values = [scope.planning.new_column(inner.type, like=inner) for _, inner in pairs]
     outputs = tuple([Output(value.name, inner) for value, (_, inner) in zip(values, pairs)])
-    keys = tuple([inner for _, inner in pairs]) if any(type_of(value).has_spellings for value in values) else ()
+    keys = tuple([inner for _, inner in pairs]) if any(value.type.has_spellings for value in values) else ()
     item = Derived(replace(rows, outputs=outputs, is_distinct=True, distinct_on=keys), f"of_{values[0].name}")
-    return JoinedQuery(item, [mark(exp.EQ(this=copy_of(outer), expression=value), BOOL) for value, (outer, _) in zip(values, pairs)])
+    return JoinedQuery(item, [comparison(Comparator.EQ, outer, value) for value, (outer, _) in zip(values, pairs)])
 
 
-def _of_values(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery | None:
-    def is_fixed(node: exp.Expr) -> bool:
-        return names.isdisjoint(column_names([node])) and not any(call_of(part) and is_volatile(part) for part in own_nodes(node))
+def _of_values(condition: Scalar, names: Set[str], scope: Scope) -> JoinedQuery | None:
+    def is_fixed(node: Scalar) -> bool:
+        return names.isdisjoint(column_names([node])) and not any(isinstance(part, Call) and is_volatile(part) for part in own_nodes(node))
 
-    found = [
-        each for part in _comparisons(condition) if not is_fixed(part) for each in _operands(part) if has_query(each) and is_fixed(each)
-    ]
+    # One node may stand in several comparisons, as the left side of BETWEEN does.
+    found = {
+        id(each): each
+        for part in _comparisons(condition)
+        if not is_fixed(part)
+        for each in _operands(part)
+        if has_query(each) and is_fixed(each)
+    }
     if not found:
         return None
-    values = {id(each): scope.planning.new_column(type_of(each)) for each in found}
-    outputs = tuple([Output(values[id(each)].name, copy_of(each)) for each in found])
+    values = {key: scope.planning.new_column(each.type) for key, each in found.items()}
+    outputs = tuple([Output(values[key].name, each) for key, each in found.items()])
     return JoinedQuery(Derived(Select(outputs), f"of_{outputs[0].name}"), [rewritten(condition, lambda part: values.get(id(part)))])
 
 
-def _comparisons(condition: exp.Expr) -> list[exp.Expr]:
+def _comparisons(condition: Scalar) -> list[Scalar]:
     """Return the parts of a condition that may narrow a key.  An OR needs some in each branch."""
-    if isinstance(condition, exp.Or):
+    if isinstance(condition, Or):
         branches = [[each for part in conjuncts_of(branch) for each in _comparisons(part)] for branch in disjuncts_of(condition)]
         return [each for branch in branches for each in branch] if all(branches) else []
     return [condition] if may_constrain(condition) else []
 
 
-def _operands(comparison: exp.Expr) -> Sequence[exp.Expr]:
-    return comparison.expressions if isinstance(comparison, exp.In) else arguments_of(comparison)
+def _operands(test: Scalar) -> Sequence[Scalar]:
+    return test.operands[1:] if isinstance(test, InList) else test.operands

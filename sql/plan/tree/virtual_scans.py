@@ -3,18 +3,15 @@
 import math
 from functools import partial
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import constant_of, has_value
-from dsdb.sql.bind.facts import OUTER_COLUMN
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names, nodes_in
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.indexes import layout_of, rows_of_value
+from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.ir.scalars import Constant, InList
 from dsdb.sql.plan.access.virtual_keys import Form, Lookup, lookup_of
 from dsdb.sql.plan.estimates.selectivity import ARRAY_ITEMS
 from dsdb.sql.plan.operators import Estimate, Filter, Operator, VirtualScan
-from dsdb.sql.plan.tree.scalars import filtered, is_immediate, plan_scalar
+from dsdb.sql.plan.tree.scalars import filtered, is_correlated, is_immediate, plan_scalar
 from dsdb.sql.plan.tree.scope import NoOrderError, Request, Scope
 
 ROW_COST = 0.2
@@ -42,9 +39,9 @@ def plan_virtual_scan(source: BaseSource, scope: Scope, request: Request) -> Ope
     lookups = [found for each in immediate if (found := lookup_of(each, positions, rank)) is not None]
     lookup = min(lookups, key=rank, default=None)
     read = float(layout_of(table).rows) if lookup is None else _rows(table, lookup)
-    is_correlated = lookup is not None and any(map(OUTER_COLUMN.is_on, nodes_in(lookup.condition)))
+    has_outer_keys = lookup is not None and is_correlated(lookup.condition)
     startup = 0.0 if lookup is None else len(lookup.keys) * KEY_COST
-    if lookup is not None and not is_correlated and _needs_all(table, lookup):
+    if lookup is not None and not has_outer_keys and _needs_all(table, lookup):
         startup += layout_of(table).rows * ROW_COST
     names, used = {position: name for name, position in positions.items()}, scope.planning.used | column_names(immediate)
     plan: Operator = VirtualScan(
@@ -53,12 +50,12 @@ def plan_virtual_scan(source: BaseSource, scope: Scope, request: Request) -> Ope
         input_name=source.input_name,
         table=table,
         lookup=lookup,
-        is_correlated=is_correlated,
+        is_correlated=has_outer_keys,
         wanted=frozenset([position for name, position in positions.items() if name in used]),
     )
     if left := [each for each in immediate if lookup is None or not (lookup.is_exact and each is lookup.condition)]:
         rows = min([read, *[_rows(table, each) for each in lookups]]) * _share(len(immediate) - bool(lookups))
-        lists = sum(len(each.expressions) for each in left if isinstance(each, exp.In)) * LISTED_VALUE_COST
+        lists = sum(len(each.operands) - 1 for each in left if isinstance(each, InList)) * LISTED_VALUE_COST
         estimate = Estimate(max(rows, min(read, FILTERED_ROWS_MIN)), plan.estimate.cost + lists + read * ROW_COST, startup + lists)
         plan = Filter(columns=plan.columns, estimate=estimate, source=plan, conditions=tuple(left))
     return filtered(plan, [each for each in conditions if not is_immediate(each)], scope)
@@ -75,7 +72,7 @@ def _rows(table: TableDescriptor, lookup: Lookup) -> float:
         values = 1 if key.form is Form.VALUE else ARRAY_ITEMS if key.form is Form.ARRAY else PATTERN_VALUES
         each = rows_of_value(layout, table.columns[key.position])
         # The oid 0 stands for no object.
-        if each is None or (has_value(key.operand) and constant_of(key.operand) == 0 and table.columns[key.position].name != "oid"):
+        if each is None or (isinstance(key.operand, Constant) and key.operand.value == 0 and table.columns[key.position].name != "oid"):
             return layout.rows * WEAK_SHARE
         rows += values * each
     return min(rows, layout.rows)

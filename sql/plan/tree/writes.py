@@ -1,13 +1,13 @@
 """Plans a write over the plan of its source, and chooses how it locks the rows that it finds."""
 
-from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.reductions import with_reducing_nodes
-from dsdb.sql.bind.relational import Compound, Derived, Expansion, Modify, Relational, TableInput, ValuesList
-from dsdb.sql.bind.rewriting import find_relations, nodes_in, relations_in
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.code.triggers import AFTER
 from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.ir.properties import with_reducing_nodes
+from dsdb.sql.ir.relational import Compound, Derived, Expansion, Modify, Relational, TableInput, ValuesList
+from dsdb.sql.ir.rewriting import find_relations, nodes_in, relations_in
+from dsdb.sql.ir.scalars import routine_of
 from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapshot
 from dsdb.sql.plan.tree.effects import locking_scan
 from dsdb.sql.plan.tree.scalars import plan_scalar, with_scalars

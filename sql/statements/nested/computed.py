@@ -14,7 +14,6 @@ from typing import Any, NamedTuple, cast
 
 from dsdb.sql.bind.context.binder import Compiled, StatementBinder
 from dsdb.sql.bind.context.session import Session
-from dsdb.sql.bind.facts import Compute
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.bound_statement import bind_statement
@@ -27,6 +26,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlErro
 from dsdb.sql.execute.operators.expressions import compile_single_value
 from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Reader, Run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
+from dsdb.sql.ir.scalars import Compute
 from dsdb.sql.plan.operators import EngineQuery, EngineStep, Snapshot, walk_plan
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options

@@ -6,11 +6,11 @@ from decimal import Decimal
 
 import pytest
 
-from dsdb.sql.bind.bound import conjuncts_of
-from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.implication import follows
+from dsdb.sql.ir.scalars import conjuncts_of
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.sql_type import BOOL, INT, NUMERIC, SqlType, TypeName
 
@@ -58,11 +58,12 @@ def test_conditions_that_follow(given: str, condition: str) -> None:
 def test_nothing_else_follows() -> None:
     chance, found = random.Random(1), 0
     for _ in range(2_000):
-        given, condition = (bound(_condition(chance, 2)) for _ in range(2))
+        texts = [_condition(chance, 2) for _ in range(2)]
+        given, condition = map(bound, texts)
         if follows(condition, conjuncts_of(given)):
             found += 1
             for row, is_given, is_met in zip(ROWS, is_true(given), is_true(condition)):
-                assert is_met or not is_given, f"{given.sql()} does not imply {condition.sql()}: {row}"
+                assert is_met or not is_given, f"{texts[0]} does not imply {texts[1]}: {row}"
     assert found > 50
 
 

@@ -5,7 +5,7 @@ import struct
 import pytest
 
 from dsdb.protocol.postgres.messages import COMPILED_COLUMNS_MAX, data_rows
-from dsdb.sql.bind.scalars.inlining import INLINED_MAX, column, constant, parameter, row_maker, strict_two
+from dsdb.sql.ir.evaluators import INLINED_MAX, column, constant, parameter, row_maker, strict_two
 
 
 @pytest.mark.parametrize("width", [0, 1, 4, INLINED_MAX, INLINED_MAX + 1])

@@ -9,15 +9,23 @@ import pytest
 import trio
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_for
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import EngineRows, Query, Relational, TableInput
-from dsdb.sql.bind.rewriting import column_names, find_relations, nodes_in, relations_in, transformed, with_scalars_rewritten
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
+from dsdb.sql.ir.relational import EngineRows, Query, Relational, SubQuery, TableInput
+from dsdb.sql.ir.rewriting import (
+    column_names,
+    find_nodes,
+    find_relations,
+    nodes_in,
+    relations_in,
+    rewritten,
+    transformed,
+    with_scalars_rewritten,
+)
+from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, column_for
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.parse.trees import find_all
 from tests.sql.bind.test_bound_statements import with_table
 
 TEXTS = (
@@ -25,6 +33,7 @@ TEXTS = (
     "GROUP BY ROLLUP (a.id, b.id) HAVING sum(b.id) > 0 ORDER BY a.id + 1 LIMIT (SELECT max(id) FROM p) OFFSET (SELECT min(id) FROM p)",
     "WITH RECURSIVE r(n) AS (SELECT id FROM p UNION SELECT n + 1 FROM r) SELECT n FROM r EXCEPT SELECT g FROM p, generate_series(1, id) g",
     "SELECT ARRAY(SELECT (SELECT v) FROM (VALUES (id), (id + 1)) t(v)) FROM p FOR UPDATE",
+    "SELECT sum(id) FILTER (WHERE id > 1) OVER (PARTITION BY id % 2 ORDER BY id ROWS 1 PRECEDING) FROM p",
     "WITH d AS (DELETE FROM p RETURNING id) UPDATE p SET id = id + 1 WHERE EXISTS (SELECT FROM d WHERE d.id = p.id) RETURNING id",
 )
 
@@ -46,20 +55,20 @@ def contents(value: object) -> Iterator[object]:
     yield value
     if isinstance(value, Relational):
         value = [getattr(value, field.name) for field in dataclasses.fields(value)]
-    elif isinstance(value, exp.Expr):
-        value = list(value.args.values())
+    elif isinstance(value, Scalar):
+        value = [value.query] if isinstance(value, SubQuery) else value.operands
     for part in value if isinstance(value, list | tuple) else ():
         yield from contents(part)
 
 
-def names(parts: typing.Iterable[object], class_: type[exp.Column | TableInput] = exp.Column) -> list[str]:
+def names(parts: typing.Iterable[object], class_: type[ColumnRef | TableInput] = ColumnRef) -> list[str]:
     return sorted(part.name for part in parts if isinstance(part, class_))
 
 
-def test_the_statements_have_each_node_of_the_binder_and_no_parsed_query(trees: list[Query]) -> None:
+def test_the_statements_have_each_node_of_the_binder_and_no_parsed_node(trees: list[Query]) -> None:
     classes = set(map(type, contents(trees)))
     assert set(typing.get_args(Relational)) - classes == {EngineRows}
-    assert not [each for each in classes if issubclass(each, exp.Query | exp.DML | exp.Table | exp.Alias)]
+    assert not [each for each in classes if issubclass(each, exp.Expr)]
 
 
 def test_visits_find_all_parts(trees: list[Query]) -> None:
@@ -68,13 +77,13 @@ def test_visits_find_all_parts(trees: list[Query]) -> None:
         assert names(nodes_in(tree)) == names(contents(tree))
         # The checks of rights count on all walks entering sub-queries.
         for scalar in tree.scalars():
-            assert names(find_all(scalar, exp.Column)) == names(scalar.walk()) == names(contents(scalar))
+            assert names(find_nodes(scalar, ColumnRef)) == names(nodes_in(scalar)) == names(contents(scalar))
 
 
 def test_all_scalars_are_replaced(trees: list[Query]) -> None:
     for tree in trees:
         before = names(contents(tree))
-        changed = with_scalars_rewritten(tree, lambda node: column_for(f"x{node.name}", node) if isinstance(node, exp.Column) else None)
+        changed = with_scalars_rewritten(tree, lambda node: column_for(f"x{node.name}", node) if isinstance(node, ColumnRef) else None)
         assert names(contents(changed)) == [f"x{name}" for name in before]
         assert column_names([changed]).isdisjoint(before)
         assert names(contents(tree)) == before
@@ -88,3 +97,12 @@ def test_all_tables_are_replaced(trees: list[Query]) -> None:
         assert names(contents(changed), TableInput) == [f"x{name}" for name in before]
         assert names(contents(tree), TableInput) == before
         assert transformed(tree, lambda node: node) is tree
+
+
+def test_the_clauses_of_an_aggregate_are_among_its_operands(trees: list[Query]) -> None:
+    (call,) = [node for tree in trees for node in find_nodes(tree, AggregateCall) if node.over is not None]
+    changed = rewritten(call, lambda node: column_for(f"x{node.name}", node) if isinstance(node, ColumnRef) else None)
+    assert isinstance(changed, AggregateCall)
+    for each in (call, changed):
+        assert names(nodes_in(each)) == names(contents([each.arguments, each.order, each.condition, each.over]))
+    assert names(nodes_in(changed)) == [f"x{name}" for name in names(nodes_in(call))]

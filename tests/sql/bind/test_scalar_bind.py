@@ -2,13 +2,9 @@ from typing import Any
 
 import pytest
 
-from dsdb.sql.bind.bound import is_constant, type_of
-from dsdb.sql.bind.render import engine_sql
-from dsdb.sql.bind.rewriting import substitute_parameters
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
-from dsdb.sql.bind.scalars.coerce import ParameterTypes
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.duckdb.printer import engine_sql
 from dsdb.sql.errors import (
     CannotCoerceError,
     DatatypeMismatchError,
@@ -23,6 +19,9 @@ from dsdb.sql.errors import (
     UndefinedParameterError,
     WrongObjectTypeError,
 )
+from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.ir.rewriting import substitute_parameters
+from dsdb.sql.ir.scalars import ParameterTypes, column_of, is_constant
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, INTERVAL, NUMERIC, REAL, SMALLINT, TEXT, TIMESTAMP, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
@@ -108,7 +107,7 @@ def bind(text: str, parameters: ParameterTypes | None = None, **fields: Any) -> 
     ],
 )
 def test_result_types(text: str, type_name: str) -> None:
-    assert str(type_of(bind(text, allow_aggregates=True, allow_windows=True))) == type_name
+    assert str(bind(text, allow_aggregates=True, allow_windows=True).type) == type_name
 
 
 @pytest.mark.parametrize(
@@ -159,9 +158,9 @@ def test_now_is_bound_as_a_parameter_after_the_others() -> None:
 
 def test_a_column_compared_with_a_constant_is_not_cast() -> None:
     for text in ("s = 5", "b = 5", "d = 5", "v = 'x'", "c = 'x'", "dt = '2020-01-01'", "a = 5000000000"):
-        bound = bind(text)
-        assert bound.this.name == text.split(" ")[0]
-        assert is_constant(bound.expression)
+        left, right = bind(text).operands
+        assert column_of(left) == text.split(" ")[0]
+        assert is_constant(right)
 
 
 ROW = [7, 2, 10, 1.5, -2.5, "x", "n", "héllo", "abc", "x  ", 18_262, 18_262 * 86_400_000_000, (1, 2, 3_600_000_000), True]
@@ -237,7 +236,7 @@ def test_values(text: str, shown: str | None) -> None:
     bound = bind(text)
     assert is_evaluable(bound)
     value = compile_scalar(bound, {name: index for index, name in enumerate(COLUMNS)})(ROW, [])
-    assert (None if value is None else format_text(value, type_of(bound))) == shown
+    assert (None if value is None else format_text(value, bound.type)) == shown
 
 
 @pytest.mark.parametrize(

@@ -13,14 +13,14 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from dsdb.sql.bind.bound import column, constant, type_of
-from dsdb.sql.bind.render import render, render_constant
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
+from dsdb.sql.duckdb.printer import render, render_constant
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidParameterError, SqlError
 from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
+from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.ir.scalars import column, constant
 from dsdb.sql.types.builtin.timetz import zoned_time
 from dsdb.sql.types.builtin.vectors import VECTOR_TYPES
 from dsdb.sql.types.json_text import jsonb_text
@@ -276,7 +276,7 @@ def check(engine: duckdb.DuckDBPyConnection, overload: Overload, values: list[An
     except (FeatureNotSupportedError, InvalidParameterError):
         return
     assert is_evaluable(bound)
-    result = type_of(bound)
+    result = bound.type
     try:
         expected: Any = compile_scalar(bound, {f"c{index}": index for index in range(len(values))})(values, [])
     except SqlError as error:

@@ -8,11 +8,11 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import exact_text, expression_text, parse_query, query_text
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, array_of
 

@@ -10,14 +10,13 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from dsdb.sql.bind.bound import type_of
-from dsdb.sql.bind.render import engine_sql, render_constant
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
+from dsdb.sql.duckdb.printer import engine_sql, render_constant
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
+from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, NUMERIC, TEXT, TIMESTAMP, SqlType, TypeName
 from tests.sql.duckdb.test_evaluate_engine import FENCE, VALUES, normal
@@ -101,12 +100,12 @@ def compare(engine: duckdb.DuckDBPyConnection, text: str, row: tuple[Any, ...]) 
         return  # the engine refuses more than 38 digits, as documented
     except duckdb.ConversionException:
         return
-    if type_of(bound) == NUMERIC and expected is not None:
+    if bound.type == NUMERIC and expected is not None:
         # The engine stores a DECIMAL without precision as text.
         assert got is not None, (text, row, statement)
         assert Decimal(got) == expected, (text, row, statement)
         return
-    assert normal(got, type_of(bound)) == normal(expected, type_of(bound)), (text, row, statement)
+    assert normal(got, bound.type) == normal(expected, bound.type), (text, row, statement)
 
 
 @settings(max_examples=75, deadline=None, suppress_health_check=list(HealthCheck), database=None, derandomize=True)
@@ -213,7 +212,7 @@ def test_aggregates_run_in_the_engine(engine: duckdb.DuckDBPyConnection, text: s
         "SELECT " + ", ".join(f"{spelled(value, name)} AS {name}" for value, name in zip(row, names)) for row in rows
     )
     (got,) = engine.execute(f"SELECT {engine_sql(bound)} FROM ({source})").fetchone() or (None,)
-    assert normal(got, type_of(bound)) == expected
+    assert normal(got, bound.type) == expected
 
 
 @pytest.mark.parametrize(

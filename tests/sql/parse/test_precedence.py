@@ -5,13 +5,12 @@ PostgreSQL's answers are in testdata/precedence.txt, which `tests.differential.p
 
 import pathlib
 
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.functions.casts import to_text
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.parse.parser import parse_expression
 
 
@@ -25,7 +24,7 @@ ANSWERS = answers("precedence.txt")
 def evaluated(text: str) -> str:
     bound = bind_scalar(parse_expression(text), QueryScope((), ()), BindContext())
     value = compile_scalar(bound, {})((), ())
-    return "NULL" if value is None else to_text(value, type_of(bound))
+    return "NULL" if value is None else to_text(value, bound.type)
 
 
 def test_pairs_of_operators_are_grouped_as_in_postgres() -> None:

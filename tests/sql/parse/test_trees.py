@@ -5,8 +5,7 @@ from collections.abc import Callable
 import pytest
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, mark, nullable_of, type_of
-from dsdb.sql.bind.facts import ORIGIN
+from dsdb.sql.bind.facts import FIELD_PLACE, KNOWN_TYPE
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.scalar import bind_scalar
@@ -37,10 +36,9 @@ def test_a_copy_has_its_own_nodes_at_the_same_places() -> None:
 
 @pytest.mark.parametrize("copy", [copy_of, exp.Expression.copy])
 def test_changing_the_facts_of_a_copy_leaves_the_original(copy: Callable[[exp.Expr], exp.Expr]) -> None:
-    node = ORIGIN.set(constant(1, INT), object())
-    made = mark(copy(node), BIGINT)
-    assert ORIGIN.of(made) is ORIGIN.of(node)
-    assert [(type_of(each), nullable_of(each)) for each in (node, made)] == [(INT, False), (BIGINT, True)]
+    node = FIELD_PLACE.set(KNOWN_TYPE.set(parse_expression("a"), INT), 1)
+    made = KNOWN_TYPE.set(copy(node), BIGINT)
+    assert [(KNOWN_TYPE.get(each), FIELD_PLACE.get(each)) for each in (node, made)] == [(INT, 1), (BIGINT, 1)]
 
 
 def test_bound_operators_differ_by_their_symbols() -> None:

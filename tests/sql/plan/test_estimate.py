@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from dsdb.sql.bind.queries.whole_query import bind_whole_query
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.coerce import ParameterTypes
+from dsdb.sql.ir.scalars import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.engine.select import LeafPlan, plan_select
 from dsdb.sql.plan.estimates.estimate import LeafEstimate

@@ -7,12 +7,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb.sql.bind.bound import conjuncts_of, type_of
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
-from dsdb.sql.bind.scalars.coerce import ParameterTypes
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.scalars import ParameterTypes, conjuncts_of
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.plan.access.spans import SPANS_MAX, KeyAccess, key_access, skipping_access
 from dsdb.sql.table.table_rows import primary_key, rows_of
@@ -176,7 +175,7 @@ ROWS: list[tuple[Datum, ...]] = [(a, b, c, 1, "x") for a, b, c in itertools.prod
 def test_spans_and_remaining_condition_select_the_same_rows(parts: list[str], table: TableDescriptor) -> None:
     context = BindContext()
     whole = bind_scalar(parse_expression(" AND ".join(parts)), Names(), context)
-    assert type_of(whole).name is TypeName.BOOL
+    assert whole.type.name is TypeName.BOOL
     access = key_access(table, conjuncts_of(whole), POSITIONS)
     spans = access.spans(())
     assert all(not span.is_empty for span in spans)

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from dsdb.protocol.postgres.values import decode_parameter, encoder
-from dsdb.sql.bind import large_values
+from dsdb.sql.duckdb import large_values
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError
 from dsdb.sql.functions.arrays import search
 from dsdb.sql.plan.runs import long_lists

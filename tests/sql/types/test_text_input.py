@@ -9,7 +9,7 @@ import pyarrow as pa
 import pytest
 
 from dsdb.files.text_values import _in_bulk
-from dsdb.sql.bind.engine_casts import engine_cast
+from dsdb.sql.duckdb.casts import engine_cast
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.casts import to_text

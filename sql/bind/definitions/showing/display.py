@@ -34,12 +34,7 @@ from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.stored.expression_printer import Level, Style
-from dsdb.sql.bind.stored.object_names import (
-    put_collation_names,
-    put_constant_names,
-    put_type_names,
-    type_of_name,
-)
+from dsdb.sql.bind.stored.object_names import put_collation_names, put_constant_names, put_type_names, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, line_text, query_text
 from dsdb.sql.bind.stored.reading import (
     body_statements,

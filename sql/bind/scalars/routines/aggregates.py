@@ -1,4 +1,4 @@
-"""Binds the call of a user's aggregate as a reduction (`dsdb.sql.bind.reductions`).
+"""Binds the call of a user's aggregate as a reduction (`dsdb.sql.ir.scalars.Reduction`).
 
     product(x ORDER BY y) FILTER (WHERE c)     ─▶    reduce(array_agg(x ORDER BY y) FILTER (WHERE c))
     last(x) OVER (ORDER BY y)                        stays: the row executor keeps its state from one frame to the next
@@ -11,44 +11,36 @@ Invariants:
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import arguments_of, cast_operand, column, constant, mark, type_of
-from dsdb.sql.bind.call_clauses import bare_call, frame_of, order_by_of
-from dsdb.sql.bind.reductions import REDUCTION, STATE, Reduction, reduction_node
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, refuse_equality
-from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.calls import Resolved
 from dsdb.sql.bind.scalars.routines.polymorphism import choice_for
-from dsdb.sql.bind.scalars.routines.references import bind_reference, is_passed_as, is_strict
+from dsdb.sql.bind.scalars.routines.references import bind_reference, is_passed_as, is_strict, reduction_node
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import InvalidColumnReferenceError, InvalidFunctionDefinitionError
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.ir.evaluate import is_fixed
+from dsdb.sql.ir.scalars import STATE, AggregateCall, Cast, Reduction, Scalar, SortKey, WindowFrame, as_aggregate, column, constant
 from dsdb.sql.types.sql_type import BOOL, UNKNOWN
 
 
-def aggregate_call(resolved: Resolved, order: Sequence[exp.Expr], binder: Binder, *, is_distinct: bool) -> exp.Expr:
+def aggregate_call(resolved: Resolved, order: Sequence[SortKey], binder: Binder, *, is_distinct: bool) -> Scalar:
     """Make the bare call of an aggregate.  order: the bound elements of its ORDER BY.  Raises SqlErrors."""
     arguments, order = resolved.arguments, list(order)
     if is_distinct:
         given = [each for argument in arguments for each in _before_casts(refuse_equality(argument))]
-        if any(_before_casts(element.this)[-1] not in given for element in order):
+        if any(_before_casts(element.value)[-1] not in given for element in order):
             raise InvalidColumnReferenceError("in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list")
         # PostgreSQL sorts to find the distinct values, and results depend on their order.
-        order += [exp.Ordered(this=copy_of(each), desc=False, nulls_first=False) for each in arguments]
-    order = [element for element in order if not is_fixed(element.this)]
+        order += map(SortKey, arguments)
+    order = [element for element in order if not is_fixed(element.value)]
     reduction = _reduction(resolved, binder)._replace(is_distinct=is_distinct)
-    node = reduction_node(reduction, arguments, is_aggregate=True)
-    node.set("order", exp.Order(expressions=order) if order else None)
-    return node
+    return as_aggregate(reduction_node(reduction, arguments, is_aggregate=True)).with_order(order)
 
 
-def _before_casts(node: exp.Expr) -> list[exp.Expr]:
-    operand = cast_operand(node)
-    return [node] if operand is None else [node, *_before_casts(operand)]
+def _before_casts(node: Scalar) -> list[Scalar]:
+    return [node, *_before_casts(node.operands[0])] if isinstance(node, Cast) else [node]
 
 
 def _reduction(resolved: Resolved, binder: Binder) -> Reduction:
@@ -67,7 +59,7 @@ def _reduction(resolved: Resolved, binder: Binder) -> Reduction:
     inner = Binder(binder.scope, binder.context.within("the function of an aggregate"))
     values = tuple([column(f"value {at}", type_, nullable=not skips_nulls) for at, type_ in enumerate(types)])
     state = column(STATE, state_type, nullable=not skips_nulls)
-    step = coerce_exactly(bind_reference(own.transition, [state, *map(copy_of, values)], inner, owner), state_type)
+    step = coerce_exactly(bind_reference(own.transition, [state, *values], inner, owner), state_type)
     final = None
     if own.final is not None:
         extra = [constant(None, type_) for type_ in types if own.has_extra_arguments]
@@ -77,24 +69,16 @@ def _reduction(resolved: Resolved, binder: Binder) -> Reduction:
     return Reduction(routine.name, routine.routine_id, initial, step, values, final, skips_nulls, starts_with_value)
 
 
-def with_gathered_rows(bound: exp.Expr) -> exp.Expr:
+def with_gathered_rows(bound: Scalar) -> Scalar:
     """Replace a user's aggregate, with its FILTER and OVER, by the reduction of an array, unless a window can run it as it is."""
-    call = bare_call(bound)
-    reduction = REDUCTION.get(call)
-    if reduction is None or (isinstance(bound, exp.Window) and not _needs_engine(bound)):
+    if not isinstance(bound, AggregateCall) or bound.reduction is None or (bound.over is not None and not _needs_engine(bound.over.frame)):
         return bound
-    values = arguments_of(call)
-    item = make_row(values) if reduction.has_rows else values[0] if values else constant(True, BOOL)
-    gathered = make_call("array_agg", [item], None)
-    gathered.set("order", exp.Order(expressions=order_by_of(call)) if order_by_of(call) else None)
-    if call is not bound:
-        call.replace(gathered)
-        mark(bound.this, type_of(gathered))
-        gathered = mark(bound, type_of(gathered))
-    return reduction_node(reduction, [gathered])
+    values = bound.arguments
+    item = make_row(values) if bound.reduction.has_rows else values[0] if values else constant(True, BOOL)
+    gathered = as_aggregate(make_call("array_agg", [item], None))
+    return reduction_node(bound.reduction, [gathered.with_order(bound.order).with_condition(bound.condition).with_over(bound.over)])
 
 
-def _needs_engine(window: exp.Expr) -> bool:
+def _needs_engine(frame: WindowFrame | None) -> bool:
     """Tell whether only the engine can find the frames of a window."""
-    frame = frame_of(window)
     return frame is not None and bool(frame.offsets) and (frame.unit == "RANGE" or not all(map(is_fixed, frame.offsets)))

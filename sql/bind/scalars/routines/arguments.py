@@ -11,6 +11,7 @@ from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.functions import BY_NAME
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import copy_of, walk, without_positions
 
@@ -130,22 +131,22 @@ def by_position(call: WrittenCall) -> list[exp.Expr] | None:
 
 
 class AlreadyBound(exp.Expression, exp.Func):
-    """A leaf of a parsed tree that stands for a bound value.  It holds the value in a tuple, which hides it from walks."""
+    """A leaf of a parsed tree that stands for a bound value."""
 
     arg_types: ClassVar = {}
 
     @property
-    def value(self) -> exp.Expr:
+    def value(self) -> Scalar:
         """The bound value."""
-        value: exp.Expr = self.this[0]
+        value: Scalar = self.this
         return value
 
 
-def standing_for(bound: exp.Expr) -> exp.Expr:
-    """Return a parsed node that is bound as a copy of a bound one."""
-    return AlreadyBound(this=(bound,))
+def standing_for(bound: Scalar) -> exp.Expr:
+    """Return a parsed node that is bound as a given value."""
+    return AlreadyBound(this=bound)
 
 
 @rule(AlreadyBound)
-def _bind_again(node: AlreadyBound, _: Binder) -> exp.Expr:
-    return copy_of(node.value)
+def _bind_again(node: AlreadyBound, _: Binder) -> Scalar:
+    return node.value

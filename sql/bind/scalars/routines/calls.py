@@ -10,10 +10,10 @@ Invariants:
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, declared_type, type_of
-from dsdb.sql.bind.facts import IS_BUILT_IN, MEANT_TYPE, ORIGIN, ROUTINE
+from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import BindContext, Binder
 from dsdb.sql.bind.scalars.coerce import coerce, in_order_of, is_text_list
@@ -40,10 +40,12 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions import is_aggregate_name
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.registry import OVERLOADS
 from dsdb.sql.functions.sessions.routines import routine_key
+from dsdb.sql.ir.scalars import Call, Scalar, call, type_of
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import START, at_position, find
+from dsdb.sql.parse.trees import START, find
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
 
 _IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid"})
@@ -54,7 +56,7 @@ class Resolved(NamedTuple):
     """A call of a user's routine, with a bound value for each of its inputs."""
 
     call: RoutineCall
-    arguments: list[exp.Expr]
+    arguments: list[Scalar]
 
 
 def resolve_call(node: exp.Expr, binder: Binder, *, is_procedure: bool = False) -> Resolved:
@@ -123,15 +125,15 @@ def _resolve(
     if has_built_in and not routines and (arguments := by_position(written)) is not None:
         return arguments
     bound = list(map(binder.bind, written.arguments))
-    given = list(map(declared_type, bound))
+    given = [each.declared_type for each in bound]
     if names is None:
         raise no_such_routine(written, given, kind)
     try:
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
     except SqlError:
         # A client's list of texts may stand for an array of any type, as a text does for any value.
-        given = [UNKNOWN if is_text_list(each) else MEANT_TYPE.get(each) or declared_type(each) for each in bound]
-        if given == list(map(declared_type, bound)):
+        given = [UNKNOWN if is_text_list(each) else each.meant_type or each.declared_type for each in bound]
+        if given == [each.declared_type for each in bound]:
             raise
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
     if chosen.routine is None:
@@ -166,12 +168,12 @@ def _note_call(written: WrittenCall, routine: RoutineDescriptor, context: BindCo
     context.called.append(routine)
 
 
-def resolved_by_position(routine: RoutineDescriptor, bound: Sequence[exp.Expr], binder: Binder) -> Resolved:
+def resolved_by_position(routine: RoutineDescriptor, bound: Sequence[Scalar], binder: Binder) -> Resolved:
     """Resolve the call of a known function with a bound value for each input.  Raises SqlErrors."""
     return _fitted(routine, Candidate(routine, tuple([each.type for each in routine.inputs]), tuple(range(len(bound)))), bound, binder)
 
 
-def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.Expr], binder: Binder) -> Resolved:
+def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[Scalar], binder: Binder) -> Resolved:
     """Add the defaults, decide the polymorphic types, and convert the arguments."""
     wanted = parameters(routine)
     omitted = [at for at in range(len(wanted)) if at not in chosen.places]
@@ -191,7 +193,7 @@ def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.E
     inputs = iter(arguments)
     # A parameter of the type `record` has the fields of its value.
     types = [(next(inputs) if each.is_input else None, choice.actual(each.type)) for each in routine.arguments]
-    actual = tuple([type_of(value) if value is not None and type_ == RECORD else type_ for value, type_ in types])
+    actual = tuple([value.type if value is not None and type_ == RECORD else type_ for value, type_ in types])
     resolved = Resolved(RoutineCall(routine, actual, choice.actual(routine.result)), arguments)
     return _with_collation(resolved) if has_collation(arguments) else resolved
 
@@ -204,25 +206,25 @@ def _with_collation(resolved: Resolved) -> Resolved:
     return Resolved(collated, in_order_of(collation, resolved.arguments))
 
 
-def as_argument(value: exp.Expr, type_: SqlType) -> exp.Expr:
+def as_argument(value: Scalar, type_: SqlType) -> Scalar:
     """Convert a bound value to the type that a call has decided for it."""
     assert not is_polymorphic(type_), type_
-    return value if type_ == RECORD and type_of(value).is_row else coerce(value, type_, CastContext.ASSIGNMENT)
+    return value if type_ == RECORD and value.type.is_row else coerce(value, type_, CastContext.ASSIGNMENT)
 
 
-def _default(text: str | None, binder: Binder) -> exp.Expr:
+def _default(text: str | None, binder: Binder) -> Scalar:
     assert text is not None, "the candidate has a default for each omitted argument"
     assert binder.context.names is not None, "they have found the routine"
     return binder.bind(default_tree(text, binder.context.names))
 
 
-def call_node(resolved: Resolved, position: int | None, *, is_set: bool = False) -> exp.Expr:
+def call_node(resolved: Resolved, context: BindContext, position: int | None, *, is_set: bool = False) -> Call:
     """Make the node that the row executor awaits.  is_set: it is a set-returning call, with one value if the function returns no set."""
     routine = resolved.call.routine
     if routine.aggregate is not None:
         raise GroupingError("aggregate functions are not allowed in functions in FROM", position=position)
-    # The id makes calls of different routines unequal, and keeps their names apart from those of built-in functions.
-    node = exp.Anonymous(this=f"{routine.name}#{routine.routine_id}", expressions=resolved.arguments)
-    call(node, routine_key(routine.volatility, is_set=is_set), resolved.call.result, nullable=True)
-    ROUTINE.set(node, resolved.call)
-    return at_position(ORIGIN.set(node, object()), position)
+    overload = OVERLOADS[routine_key(routine.volatility, is_set=is_set)]
+    node = call(overload, resolved.arguments, resolved.call.result, nullable=True, position=position)
+    return msgspec.structs.replace(
+        node, routine=resolved.call, origin=object(), is_fixed=context.is_fixed, is_in_policy=context.is_in_policy
+    )

@@ -14,7 +14,6 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, is_constant, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -26,6 +25,8 @@ from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
 from dsdb.sql.functions.search.dictionaries import value_of_mapping
+from dsdb.sql.ir.rewriting import first_position
+from dsdb.sql.ir.scalars import Scalar, constant, constant_of, is_constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
@@ -39,25 +40,25 @@ def configuration_in(names: Names, text: str) -> str:
     return configuration_named(text) if found is None else value_of_mapping(found.mapping)
 
 
-def refuse_own_configuration(value: exp.Expr, binder: Binder) -> None:
+def refuse_own_configuration(value: Scalar, binder: Binder) -> None:
     """Check that a bound operand of a cast to REGCONFIG is not the name of a user's configuration.  Raises FeatureNotSupportedError."""
     names = binder.context.names
     if names is not None and names.configurations() and is_constant(value) and names.configuration_in_text(str(constant_of(value))):
         message = "a text search configuration that is not built in can only be the first argument of a function"
-        raise FeatureNotSupportedError(message, position=position_of(value))
+        raise FeatureNotSupportedError(message, position=first_position(value))
 
 
-def _bind_configuration(node: exp.Expr, binder: Binder) -> exp.Expr:
+def _bind_configuration(node: exp.Expr, binder: Binder) -> Scalar:
     names, inner = binder.context.names, node.unnest() if isinstance(node, exp.Paren) else node
     if names is None:
         return binder.bind(node)
     is_cast = isinstance(inner, exp.Cast) and type_from(inner.args["to"], binder.context.find_type) == REGCONFIG
     value = binder.bind(inner.this if is_cast else node)
-    is_name = is_unknown(value) or (is_cast and type_of(value).is_text)
-    if is_constant(value) and (is_name or type_of(value).is_integer):
+    is_name = is_unknown(value) or (is_cast and value.type.is_text)
+    if is_constant(value) and (is_name or value.type.is_integer):
         if (found := names.configuration_in_text(text := str(constant_of(value) or ""))) is not None:
             names.check_usage(() if is_digits(text) else name_parts(text), binder.context.access)
-            note_type(position_of(value), REGCONFIG)
+            note_type(first_position(value), REGCONFIG)
             return constant(value_of_mapping(found.mapping), REGCONFIG)
     elif is_name and not binder.context.is_fixed and (own := names.configurations()):
         values = {f"{quoted_name(names.schema_of(each))}.{quoted_name(each.name)}": value_of_mapping(each.mapping) for each in own}
@@ -66,11 +67,11 @@ def _bind_configuration(node: exp.Expr, binder: Binder) -> exp.Expr:
     return coerce(value, REGCONFIG, CastContext.EXPLICIT) if is_cast else value
 
 
-def _bind_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+def _bind_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Scalar:
     rest = [binder.bind(argument) for argument in arguments[1:]]
     firsts = {each.arguments[0] for each in BY_NAME[node.name] if each.takes(len(arguments))}
     # With three arguments, ts_headline() has either a configuration or options.
-    is_named = firsts == {"regconfig"} or ("regconfig" in firsts and not (type_of(rest[-1]).is_text or is_unknown(rest[-1])))
+    is_named = firsts == {"regconfig"} or ("regconfig" in firsts and not (rest[-1].type.is_text or is_unknown(rest[-1])))
     first = [_bind_configuration(each, binder) if is_named else binder.bind(each) for each in arguments[:1]]
     return make_call(node.name, [*first, *rest], position_of(node))
 

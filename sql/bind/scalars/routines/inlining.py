@@ -14,15 +14,12 @@ from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from functools import lru_cache
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import balanced, call_of, case_of, constant, null_test, nullable_of, type_of
-from dsdb.sql.bind.facts import CALL, IS_FIXED, VARIABLE, VECTOR_FUNCTION
-from dsdb.sql.bind.relational import SubQuery
-from dsdb.sql.bind.rewriting import is_effect, is_volatile
+from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, ScopeColumn
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
-from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.bind.scalars.routines.arguments import standing_for
 from dsdb.sql.bind.scalars.routines.bodies import input_named, is_star_of_input, result_form
 from dsdb.sql.bind.scalars.routines.calls import Resolved, call_node
@@ -40,7 +37,11 @@ from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.python_sources import vector_function
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY
-from dsdb.sql.parse.trees import copy_of, find, find_all, walk, without_positions
+from dsdb.sql.ir.properties import is_effect, is_null_with, is_volatile
+from dsdb.sql.ir.relational import SubQuery
+from dsdb.sql.ir.rewriting import nodes_in
+from dsdb.sql.ir.scalars import Call, ColumnRef, Or, Scalar, case_of, connected, constant, null_test
+from dsdb.sql.parse.trees import copy_of, find, find_all, without_positions
 from dsdb.sql.parse.writes import writes_in
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import TEXT, VOID, SqlType
@@ -79,7 +80,7 @@ class _NoColumns:
         return None
 
 
-def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) -> exp.Expr:
+def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) -> Scalar:
     """Bind a resolved call in an expression: as its body if that is a simple expression, else as a node that is awaited."""
     routine = resolved.call.routine
     query = None if routine.returns_set else simple_query(routine, binder.context.names)
@@ -89,11 +90,9 @@ def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) 
             if (value := _bound_expression(query.expressions[0].unalias(), resolved, binder)) is not None:
                 _check_owner_may_call(routine, binder.context.called[known:], binder.context)
                 return value
-    node = call_node(resolved, position, is_set=routine.returns_set)
-    if binder.context.is_fixed:
-        IS_FIXED.put(node)
+    node = call_node(resolved, binder.context, position, is_set=routine.returns_set)
     if routine.language == VECTOR_LANGUAGE and _varies_by_row(resolved.arguments, binder):
-        VECTOR_FUNCTION.set(CALL.set(node, VECTOR_KEY), vector_function(resolved.call))
+        return msgspec.structs.replace(node, overload=OVERLOADS[VECTOR_KEY], vector_function=vector_function(resolved.call))
     return node
 
 
@@ -105,10 +104,10 @@ def _check_owner_may_call(routine: RoutineDescriptor, called: Sequence[RoutineDe
             owner.check_reached(each, Right.EXECUTE)
 
 
-def _varies_by_row(arguments: Sequence[exp.Expr], binder: Binder) -> bool:
+def _varies_by_row(arguments: Sequence[Scalar], binder: Binder) -> bool:
     """Tell whether a call is worth making for many rows at once.  Others are made once, as those of all stable functions are."""
-    nodes = [node for argument in arguments for node in walk(argument)]
-    return binder.context.clause not in ("LIMIT", "OFFSET") and any(isinstance(node, exp.Column) or is_volatile(node) for node in nodes)
+    nodes = [node for argument in arguments for node in nodes_in(argument)]
+    return binder.context.clause not in ("LIMIT", "OFFSET") and any(isinstance(node, ColumnRef) or is_volatile(node) for node in nodes)
 
 
 def simple_query(routine: RoutineDescriptor, names: Names | None) -> exp.Expr | None:
@@ -160,7 +159,7 @@ def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[i
         if found is None:
             continue
         uses[found.place] += 1
-        value = of_type(copy_of(resolved.arguments[found.place]), types[found.place])
+        value = of_type(resolved.arguments[found.place], types[found.place])
         value = value if found.field is None else field_of(value, found.field)
         if isinstance(node, exp.Parameter):
             node.replace(standing_for(value))
@@ -172,9 +171,9 @@ def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[i
     return root.this.pop(), uses
 
 
-def of_type(value: exp.Expr, type_: SqlType) -> exp.Expr:
+def of_type(value: Scalar, type_: SqlType) -> Scalar:
     """Give a converted value the name of its type too.  A DECIMAL keeps its precision, which lets the engine compute with it."""
-    return value if type_of(value).name is type_.name else cast(value, type_, explicit=False)
+    return value if value.type.name is type_.name else cast(value, type_, explicit=False)
 
 
 def _is_expression(query: exp.Select) -> bool:
@@ -182,7 +181,7 @@ def _is_expression(query: exp.Select) -> bool:
     return not has_clauses and len(query.expressions) == 1 and find(query.expressions[0], exp.Query, exp.Window) is None
 
 
-def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> exp.Expr | None:
+def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> Scalar | None:
     """Bind a body that is one expression; None if it would differ from a call.  Raises SqlErrors."""
     called, arguments = resolved
     tree, uses = with_arguments(body, resolved)
@@ -196,35 +195,35 @@ def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> exp
     with in_formats(DEFAULT_FORMATS) if context.is_fixed and called.routine.volatility == "i" else nullcontext():
         value = Binder(_NoColumns(), context).bind(tree)
     value = coerce(value, TEXT) if is_unknown(value) else value
-    if result_form(called, [type_of(value)]).is_row:
+    if result_form(called, [value.type]).is_row:
         return None
     if called.routine.volatility != "v" and _count_volatile([value]) > _count_volatile(arguments):
         return None
     value = of_type(coerce(value, called.result, CastContext.ASSIGNMENT), called.result)
-    tested = [(each, count) for each, count in zip(arguments, uses) if called.routine.is_strict and nullable_of(each)]
+    tested = [(each, count) for each, count in zip(arguments, uses) if called.routine.is_strict and each.is_nullable]
     # A part of the body may fail, or have an effect, before the NULL of another part decides.
-    if not tested or (all(is_null_with(value, each.__eq__) for each, _ in tested) and not any(map(is_effect, walk(value)))):
+    if not tested or (all(is_null_with(value, each.__eq__) for each, _ in tested) and not any(map(is_effect, nodes_in(value)))):
         return value
     if not all(_may_copy(each, count + 1) for each, count in tested):
         return None
-    is_null = balanced(exp.Or, [null_test(copy_of(each)) for each, _ in tested])
-    return case_of([(is_null, constant(None, type_of(value)))], value, type_of(value))
+    is_null = connected(Or, [null_test(each) for each, _ in tested])
+    return case_of([(is_null, constant(None, value.type))], value, value.type)
 
 
-def _count_volatile(values: Sequence[exp.Expr]) -> int:
-    return sum(is_volatile(node) for value in values for node in walk(value))
+def _count_volatile(values: Sequence[Scalar]) -> int:
+    return sum(is_volatile(node) for value in values for node in nodes_in(value))
 
 
-def _may_copy(argument: exp.Expr, uses: int) -> bool:
+def _may_copy(argument: Scalar, uses: int) -> bool:
     """Tell whether a bound argument can stand so often in a body."""
-    nodes = list(walk(argument))
+    nodes = nodes_in(argument)
     if uses == 1:
         return True
-    if uses == 0 and any((key := call_of(node)) is not None and OVERLOADS[key].kind is not FunctionKind.SCALAR for node in nodes):
+    if uses == 0 and any(isinstance(node, Call) and node.overload.kind is not FunctionKind.SCALAR for node in nodes):
         return False
     return is_plain(argument) and (uses - 1) * len(nodes) <= COPIED_NODES_MAX
 
 
-def is_plain(argument: exp.Expr) -> bool:
+def is_plain(argument: Scalar) -> bool:
     """Tell whether evaluating an argument again costs little, and gives the same value."""
-    return not any(isinstance(node, SubQuery) or is_effect(node) or is_volatile(node) for node in walk(argument))
+    return not any(isinstance(node, SubQuery) or is_effect(node) or is_volatile(node) for node in nodes_in(argument))

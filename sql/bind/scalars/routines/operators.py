@@ -1,7 +1,7 @@
 """Binds an operator that may be a user's, as a call of its function.
 
     a === b                       ─▶    same(a, b)
-    a === ANY (ARRAY[b, c])       ─▶    same(a, b) OR same(a, c)             any other array is reduced (`bind.reductions`)
+    a === ANY (ARRAY[b, c])       ─▶    same(a, b) OR same(a, c)             any other array is reduced (a `Reduction`)
     a IN (b, c), NULLIF(a, b), …  ─▶    their comparisons, if one of these is a user's
 
 Invariants:
@@ -14,15 +14,13 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import balanced, column, constant, declared_type, type_of
-from dsdb.sql.bind.reductions import STATE, Reduction, reduction_node
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import OVERLOADING, Binder, rule
 from dsdb.sql.bind.scalars.coerce import coerce, is_text_list, is_unknown
 from dsdb.sql.bind.scalars.routines.arguments import standing_for
 from dsdb.sql.bind.scalars.routines.calls import as_argument
 from dsdb.sql.bind.scalars.routines.polymorphism import choice_for
-from dsdb.sql.bind.scalars.routines.references import bind_reference
+from dsdb.sql.bind.scalars.routines.references import bind_reference, reduction_node
 from dsdb.sql.bind.scalars.routines.resolution import accepts, choose_operator
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
@@ -34,6 +32,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
+from dsdb.sql.ir.scalars import STATE, And, Or, Reduction, Scalar, column, connected, constant, type_of
 from dsdb.sql.parse.dialect.nodes import SPELLING, UserOperator, without_parentheses
 from dsdb.sql.parse.dialect.spellings import Operation, compared_pairs, compares_rows, implied_symbols, operation_of, written_out
 from dsdb.sql.parse.parser import position_of
@@ -44,7 +43,7 @@ LISTED_ITEMS_MAX = 100
 """ANY and ALL of a longer array are reduced, even if it is written out."""
 
 
-def _bind_overloaded(node: exp.Expr, binder: Binder) -> exp.Expr | None:
+def _bind_overloaded(node: exp.Expr, binder: Binder) -> Scalar | None:
     """Bind a spelled node; None if it means only built-in operators.  Raises SqlErrors."""
     spelling, context = SPELLING.of(node), binder.context
     if spelling.schema is not None and not context.has_schema(spelling.schema):
@@ -70,7 +69,7 @@ OVERLOADING.append(_bind_overloaded)
 
 
 @rule(UserOperator)
-def _bind_stored(node: UserOperator, binder: Binder) -> exp.Expr:
+def _bind_stored(node: UserOperator, binder: Binder) -> Scalar:
     names, right = binder.context.names, node.expression
     operator = None if names is None else names.catalog.member(node.operator_id)
     if not isinstance(operator, OperatorDescriptor):
@@ -81,7 +80,7 @@ def _bind_stored(node: UserOperator, binder: Binder) -> exp.Expr:
     )
 
 
-def _bind_implied(node: exp.Expr, symbols: Sequence[str], binder: Binder) -> exp.Expr | None:
+def _bind_implied(node: exp.Expr, symbols: Sequence[str], binder: Binder) -> Scalar | None:
     """Bind IN, BETWEEN or another form as its comparisons, if one of them is a user's."""
     names = binder.context.names
     found = {symbol: operators for symbol in symbols if names is not None and (operators := names.operators((symbol,)))}
@@ -99,7 +98,7 @@ def _chosen(
     parts: Sequence[str], operators: Sequence[OperatorDescriptor], operation: Operation, binder: Binder
 ) -> OperatorDescriptor | None:
     """Return the user's operator for some operands; None if a built-in one is meant, or none takes them."""
-    left = [] if operation.left is None else [declared_type(binder.bind_ahead(operation.left))]
+    left = [] if operation.left is None else [binder.bind_ahead(operation.left).declared_type]
     operators = [each for each in operators if len(each.operands) == len(left) + 1 and accepts(each.operands, [*left, UNKNOWN])]
     if not operators:
         return None
@@ -110,15 +109,15 @@ def _chosen(
 def _right_type(operation: Operation, binder: Binder) -> SqlType:
     """Return the type of the right operand, or of its items."""
     if operation.quantifier is None:
-        return declared_type(binder.bind_ahead(operation.right))
+        return binder.bind_ahead(operation.right).declared_type
     items = as_query(without_parentheses(operation.right))
     if isinstance(items, exp.Query):
-        return type_of(binder.bind_subquery(items))
+        return binder.bind_subquery(items).type
     array = binder.bind_ahead(items)
-    return UNKNOWN if is_unknown(array) or is_text_list(array) else declared_type(as_array(array, array)).element or UNKNOWN
+    return UNKNOWN if is_unknown(array) or is_text_list(array) else as_array(array, array).declared_type.element or UNKNOWN
 
 
-def _bind_operation(operator: OperatorDescriptor, operation: Operation, binder: Binder) -> exp.Expr:
+def _bind_operation(operator: OperatorDescriptor, operation: Operation, binder: Binder) -> Scalar:
     left = [] if operation.left is None else [binder.bind(operation.left)]
     if operation.quantifier is None:
         return _applied(operator, [*left, binder.bind(operation.right)], binder)
@@ -127,17 +126,17 @@ def _bind_operation(operator: OperatorDescriptor, operation: Operation, binder: 
     items = as_query(without_parentheses(operation.right))
     array = binder.bind(exp.Array(expressions=[copy_of(items)]) if isinstance(items, exp.Query) else items)
     is_open = is_unknown(array) or is_text_list(array)
-    item_type = UNKNOWN if is_open else type_of(as_array(array, array)).element or UNKNOWN
-    left_type, right_type = _operand_types(operator, [type_of(left[0]), item_type])
+    item_type = UNKNOWN if is_open else as_array(array, array).type.element or UNKNOWN
+    left_type, right_type = _operand_types(operator, [left[0].type, item_type])
     if right_type.is_array:
         raise FeatureNotSupportedError(f"{operator.name} of arrays does not take ANY or ALL")
     value, array = as_argument(left[0], left_type), coerce(array, array_of(right_type.base)) if is_open else array
-    connector = exp.Or if operation.quantifier is exp.Any else exp.And
+    connective = Or if operation.quantifier is exp.Any else And
     if (listed := items_of(array)) and len(listed) <= LISTED_ITEMS_MAX:
-        return balanced(connector, [_applied(operator, [copy_of(value), item], binder) for item in listed])
-    item, other = column("item", type_of(array).element or UNKNOWN, nullable=True), column("operand", declared_type(value), nullable=True)
-    step = balanced(connector, [column(STATE, BOOL, nullable=True), _applied(operator, [copy_of(other), copy_of(item)], binder)])
-    name, initial = f"{operator.name} {operation.quantifier.__name__.upper()}", constant(connector is exp.And, BOOL)
+        return connected(connective, [_applied(operator, [value, item], binder) for item in listed])
+    item, other = column("item", array.type.element or UNKNOWN, nullable=True), column("operand", value.declared_type, nullable=True)
+    step = connected(connective, [column(STATE, BOOL, nullable=True), _applied(operator, [other, item], binder)])
+    name, initial = f"{operator.name} {operation.quantifier.__name__.upper()}", constant(connective is And, BOOL)
     return reduction_node(Reduction(name, operator.operator_id, initial, step, (item, other), is_quantified=True), [array, value])
 
 
@@ -148,7 +147,7 @@ def _operand_types(operator: OperatorDescriptor, given: Sequence[SqlType]) -> li
     return list(map(choice.actual, operator.operands))
 
 
-def _applied(operator: OperatorDescriptor, operands: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+def _applied(operator: OperatorDescriptor, operands: Sequence[Scalar], binder: Binder) -> Scalar:
     """Bind the call of an operator's function."""
     if operator.function is None:
         raise UndefinedFunctionError(f"operator is only a shell: {operation_text(operator.name, operator.operands)}")

@@ -8,12 +8,11 @@ from collections.abc import Sequence
 from functools import cache
 from typing import NamedTuple
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import balanced, case_of, constant, null_test, nullable_of, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
-from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.bind.scalars.routines.arguments import standing_for
 from dsdb.sql.bind.scalars.routines.calls import resolved_by_position
 from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
@@ -31,6 +30,10 @@ from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import DatatypeMismatchError, UndefinedFunctionError, UndefinedObjectError
 from dsdb.sql.functions import BY_NAME, FunctionKind, Overload
 from dsdb.sql.functions.operator_functions import OPERATOR_FUNCTIONS
+from dsdb.sql.functions.sessions.routines import VOLATILITIES, reduction_key
+from dsdb.sql.ir.properties import is_null_with
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.scalars import Call, Or, Reduction, Scalar, call_by_key, case_of, connected, constant, null_test, type_of
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import copy_of, find_all, without_positions
@@ -115,7 +118,7 @@ def is_strict(reference: FunctionReference, names: Names | None) -> bool:
     return all(each.strict for each in _overloads(reference.built_in_name) if each.key == reference.built_in)
 
 
-def bind_reference(reference: FunctionReference, arguments: Sequence[exp.Expr], binder: Binder, access: Access | None) -> exp.Expr:
+def bind_reference(reference: FunctionReference, arguments: Sequence[Scalar], binder: Binder, access: Access | None) -> Scalar:
     """Bind a call with bound arguments.  access: of the role that must be allowed to execute the function.  Raises SqlErrors."""
     routine = referenced_routine(reference, binder.context.names)
     if routine is None:
@@ -126,12 +129,12 @@ def bind_reference(reference: FunctionReference, arguments: Sequence[exp.Expr], 
     return bind_routine_call(resolved_by_position(routine, arguments, binder), binder, None)
 
 
-def bind_operator_function(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+def bind_operator_function(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind the call of one of OPERATOR_FUNCTIONS as its expression.  Raises UndefinedFunctionError."""
     overload, expression = OPERATOR_FUNCTIONS[node.name]
     bound, wanted = list(map(binder.bind, arguments)), list(map(signature_type, overload.arguments))
     if len(bound) != len(wanted) or not accepts(wanted, list(map(type_of, bound))):
-        shown = ", ".join([type_of(each).general_name for each in bound])
+        shown = ", ".join([each.type.general_name for each in bound])
         raise UndefinedFunctionError(f"function {node.name}({shown}) does not exist", position=position_of(node))
     note_since(overload.since)
     bound = [each if is_polymorphic(type_) else coerce(each, type_) for each, type_ in zip(bound, wanted)]
@@ -139,11 +142,11 @@ def bind_operator_function(node: exp.Expr, arguments: list[exp.Expr], binder: Bi
     for parameter in list(find_all(tree, exp.Parameter)):
         parameter.replace(standing_for(bound[int(parameter.name) - 1]))
     value = binder.bind(tree)
-    tested = [each for each in bound if overload.strict and nullable_of(each) and not is_unknown(each)]
+    tested = [each for each in bound if overload.strict and each.is_nullable and not is_unknown(each)]
     if all(is_null_with(value, each.__eq__) for each in tested):
         return value
-    is_null = balanced(exp.Or, [null_test(copy_of(each)) for each in tested])
-    return case_of([(is_null, constant(None, type_of(value)))], value, type_of(value))
+    is_null = connected(Or, [null_test(each) for each in tested])
+    return case_of([(is_null, constant(None, value.type))], value, value.type)
 
 
 @cache
@@ -151,3 +154,11 @@ def _parsed(expression: str) -> exp.Expr:
     tree = without_positions(parse_expression(expression))
     mark_stored_calls(tree)
     return tree
+
+
+def reduction_node(reduction: Reduction, operands: Sequence[Scalar], *, is_aggregate: bool = False) -> Call:
+    """Make the call of a reduction.  is_aggregate: its operands are values of single rows."""
+    found = {node.overload.volatility for node in own_nodes(*reduction.scalars) if isinstance(node, Call)}
+    letter = next((each for each in "vs" if VOLATILITIES[each] in found), "i")
+    made = call_by_key(reduction_key(letter, is_aggregate=is_aggregate), operands, (reduction.final or reduction.step).type, nullable=True)
+    return msgspec.structs.replace(made, reduction=reduction, origin=object())

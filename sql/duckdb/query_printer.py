@@ -1,4 +1,4 @@
-"""Prints bound queries as SQL for the engine, DuckDB.  `render` prints their scalars.
+"""Prints bound queries as SQL for the engine, DuckDB.  `printer` prints their scalars.
 
 An `Expansion` has three forms.  Only in the last does the engine hold a whole series in memory:
 
@@ -14,11 +14,14 @@ from typing import NamedTuple, TypeAlias, assert_never
 
 import pyarrow as pa
 
-from dsdb.sql.bind.bound import Render, Scalar, is_constant, type_of
-from dsdb.sql.bind.call_clauses import sort_keys
-from dsdb.sql.bind.engine_casts import engine_type
-from dsdb.sql.bind.large_values import engine_tables
-from dsdb.sql.bind.relational import (
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.duckdb.casts import engine_type
+from dsdb.sql.duckdb.large_values import engine_tables
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.functions.sets import ORDINALITY, SERIES
+from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.relational import (
     Block,
     CommonTable,
     CteReference,
@@ -37,11 +40,7 @@ from dsdb.sql.bind.relational import (
     TableInput,
     ValuesList,
 )
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.functions.sets import ORDINALITY, SERIES
-from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.ir.scalars import Call, Render, Scalar, SortKey, is_constant
 from dsdb.sql.types.text_format import render_constant
 from dsdb.storage.datum import INT64_MAX, Kind
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
@@ -72,12 +71,12 @@ class QueryPrinter(NamedTuple):
         word = "WITH RECURSIVE" if any(cte.recursion for cte in query.ctes) else "WITH"
         return f"{word} {', '.join(map(self._common_table, query.ctes))} {body}"
 
-    def order(self, elements: Sequence[Scalar]) -> str:
+    def order(self, keys: Sequence[SortKey]) -> str:
         """Print the elements of an ORDER BY."""
-        return ", ".join([f"{self._key(key.value)} {key.direction}" for key in sort_keys(elements)])
+        return ", ".join([f"{self._key(key.value)} {key.direction}" for key in keys])
 
     def _key(self, value: Scalar) -> str:
-        return engine_sort_key(self.value(value), type_of(value))
+        return engine_sort_key(self.value(value), value.type)
 
     def _common_table(self, cte: CommonTable) -> str:
         if cte.recursion is not None and (type_ := cte.recursion.keyed_type) is not None:
@@ -142,15 +141,16 @@ class QueryPrinter(NamedTuple):
 
     def _expansion(self, expansion: Expansion) -> str:
         names = (f"{expansion.name}_{number}" for number in itertools.count(1))
-        numbers = [name for name, call in expansion.outputs if call.name == ORDINALITY]
-        calls = {name: call for name, call in expansion.outputs if name not in numbers}
+        given = {name: call for name, call in expansion.outputs if isinstance(call, Call)}
+        numbers = [name for name, call in given.items() if call.name == ORDINALITY]
+        calls = {name: call for name, call in given.items() if name not in numbers}
         # The engine has no series of decimals.  They come as a list.
-        are_series = all(call.name == SERIES and type_of(call).kind is not Kind.DECIMAL for call in calls.values())
+        are_series = all(call.name == SERIES and call.type.kind is not Kind.DECIMAL for call in calls.values())
         if are_series and len(calls) == 1 and expansion.first is None:
             [(name, call)] = calls.items()
             outputs = [_typed("value", call, name), *(f"row_number() OVER () AS {number}" for number in numbers)]
             return f"SELECT {', '.join(outputs)} FROM {self.value(call)} AS {next(names)}(value)"
-        write = self._counted if are_series and all(type_of(call).is_integer for call in calls.values()) else self._unnested
+        write = self._counted if are_series and all(call.type.is_integer for call in calls.values()) else self._unnested
         first, *steps = write(calls, numbers, names, expansion.is_outer)
         text = f"SELECT {self._block(expansion, first)}"
         for outputs in steps:
@@ -172,7 +172,7 @@ class QueryPrinter(NamedTuple):
         arguments, counts, values = [], {}, []
         for name, call in calls.items():
             start, stop, step, count = itertools.islice(names, 4)
-            arguments += [f"{self.value(value)} AS {own}" for value, own in zip(call.expressions, (start, stop, step))]
+            arguments += [f"{self.value(value)} AS {own}" for value, own in zip(call.operands, (start, stop, step))]
             counts[count] = (
                 f"CASE WHEN {step} = 0 THEN CAST(error('[22023] step size cannot equal zero') AS HUGEINT) "
                 f"WHEN {step} > 0 AND {start} <= {stop} OR {step} < 0 AND {start} >= {stop} "
@@ -196,7 +196,7 @@ def _alias(node: CommonTable | CteReference | ValuesList) -> str:
 
 
 def _typed(value: str, call: Scalar, name: str) -> str:
-    return f"CAST({value} AS {engine_type(type_of(call))}) AS {name}"
+    return f"CAST({value} AS {engine_type(call.type)}) AS {name}"
 
 
 def _values(rows: Iterable[Iterable[str]]) -> str:

@@ -4,27 +4,26 @@
     Item of FROM   TableInput, CteReference, Derived, Expansion, ValuesList, Modify, EngineRows
     in scalars     SubQuery, Quantified
 
-Scalars are sqlglot trees (`bound`).  Each node lists its `inputs` and `scalars`, and `with_parts` replaces them.
+Each node lists its `inputs` and `scalars`, and `with_parts` replaces them.
 
 Invariants:
 - A node never changes, nor do its scalars.  So trees share their parts, and a node caches what it has found in them.
 - Engine names are unique in a statement, so no column has a qualifier, and any item may refer to the items before it.
 - The conditions that were pushed down to a table are not in the tree, but in its `BaseSource`.
 
-Not here: visiting and replacing in whole trees (`rewriting`), and printing them for the engine (`query_sql`).
+Not here: visiting and replacing in whole trees (`rewriting`), and printing them for the engine (`dsdb.sql.duckdb.query_printer`).
 """
 
 import enum
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any, ClassVar, NamedTuple, Protocol, Self, TypeAlias, TypeVar
+from typing import NamedTuple, Protocol, Self, TypeAlias, TypeVar
 
-from sqlglot import exp
+import msgspec
 
-from dsdb.sql.bind.bound import constant, mark
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.parse.trees import Enclosure, with_facts_of
+from dsdb.sql.ir.scalars import Comparator, Scalar, SortKey, constant, sorted_values, split_type, with_sorted_values
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.types.sql_type import BOOL, SqlType
@@ -32,17 +31,17 @@ from dsdb.storage.datum import Datum
 
 ChangeInput: TypeAlias = "Callable[[Relational], Relational]"
 """Replaces a query by a query, an item by an item, and a query of WITH by one."""
-ChangeScalar: TypeAlias = Callable[[exp.Expr], exp.Expr]
+ChangeScalar: TypeAlias = Callable[[Scalar], Scalar]
 
 
-class _Node(Enclosure):
+class _Node:
     """What all relational nodes have."""
 
     def inputs(self) -> "Sequence[Relational]":
         """Return the nodes directly below it, without its sub-queries."""
         return ()
 
-    def scalars(self) -> Sequence[exp.Expr]:
+    def scalars(self) -> Sequence[Scalar]:
         """Return its own scalars."""
         return ()
 
@@ -50,15 +49,8 @@ class _Node(Enclosure):
         """Return it with each of its `inputs` and `scalars` replaced."""
         return self
 
-    def trees(self) -> list[exp.Expr]:
-        """Return its own scalars, and those of all inputs below it."""
-        nodes: list[_Node] = [self]
-        for node in nodes:
-            nodes += node.inputs()
-        return [scalar for node in nodes for scalar in node.scalars()]
-
     @cached_property
-    def scalar_nodes(self) -> Sequence[exp.Expr]:
+    def scalar_nodes(self) -> Sequence[Scalar]:
         """All nodes of its own scalars."""
         return own_nodes(*self.scalars())
 
@@ -80,10 +72,10 @@ class Output(NamedTuple):
     """A value under an engine name."""
 
     name: str
-    value: exp.Expr
+    value: Scalar
 
 
-def outputs_of(values: Mapping[str, exp.Expr]) -> tuple[Output, ...]:
+def outputs_of(values: Mapping[str, Scalar]) -> tuple[Output, ...]:
     """Return the outputs for some values by their engine names."""
     return tuple(map(Output, values, values.values()))
 
@@ -117,7 +109,7 @@ class Join(NamedTuple):
 
     item: "Item"
     side: JoinSide = JoinSide.INNER
-    on: exp.Expr | None = None
+    on: Scalar | None = None
 
 
 class GroupingKind(enum.Enum):
@@ -136,7 +128,7 @@ class GroupingList(NamedTuple):
     parts: "tuple[GroupElement, ...]"
 
 
-GroupElement: TypeAlias = exp.Expr | GroupingList
+GroupElement: TypeAlias = Scalar | GroupingList
 
 
 class RowLock(NamedTuple):
@@ -144,7 +136,7 @@ class RowLock(NamedTuple):
 
     table: TableDescriptor
     input_name: str
-    key: tuple[exp.Expr, ...]
+    key: tuple[Scalar, ...]
     wait: RowWait
     strength: LockStrength
     tree: PartitionTree | None = None
@@ -170,7 +162,7 @@ class Block(_Node):
         return [] if self.first is None else [self.first, *[join.item for join in self.joins]]
 
     @property
-    def values(self) -> list[exp.Expr]:
+    def values(self) -> list[Scalar]:
         """The scalars of its outputs."""
         return [output.value for output in self.outputs]
 
@@ -197,7 +189,7 @@ class Block(_Node):
         """Return its items."""
         return self.items
 
-    def scalars(self) -> Sequence[exp.Expr]:
+    def scalars(self) -> Sequence[Scalar]:
         """Return its outputs, and the conditions of its joins."""
         return [*self.values, *[join.on for join in self.joins if join.on is not None]]
 
@@ -216,28 +208,27 @@ class Select(Block):
     """A SELECT.  Its ORDER BY and DISTINCT ON may name its outputs.  It has at least one column."""
 
     ctes: "tuple[CommonTable, ...]" = ()
-    where: exp.Expr | None = None
+    where: Scalar | None = None
     group: tuple[GroupElement, ...] = ()
     """The binder's keys are columns."""
-    having: exp.Expr | None = None
+    having: Scalar | None = None
     is_distinct: bool = False
-    distinct_on: tuple[exp.Expr, ...] = ()
+    distinct_on: tuple[Scalar, ...] = ()
     """The keys, if it is distinct and they are not its outputs."""
-    order: tuple[exp.Expr, ...] = ()
-    """Each is an `Ordered`."""
-    limit: exp.Expr | None = None
-    offset: exp.Expr | None = None
+    order: tuple[SortKey, ...] = ()
+    limit: Scalar | None = None
+    offset: Scalar | None = None
     locks: tuple[RowLock, ...] = ()
-    runs_for: tuple[exp.Expr, ...] = ()
+    runs_for: tuple[Scalar, ...] = ()
     """Columns of outer queries.  It has volatile calls, and runs again for each of their rows (`plan.rewrites.outer_rows`)."""
 
     @property
-    def results(self) -> list[exp.Expr]:
+    def results(self) -> list[Scalar]:
         """The scalars that it evaluates over its rows or groups, and that may have aggregates."""
-        return [*self.values, *filter(None, [self.having]), *self.order, *self.distinct_on]
+        return [*self.values, *filter(None, [self.having]), *sorted_values(self.order), *self.distinct_on]
 
     @property
-    def counts(self) -> list[exp.Expr]:
+    def counts(self) -> list[Scalar]:
         """Its LIMIT and OFFSET, as far as it has them."""
         return [count for count in (self.limit, self.offset) if count is not None]
 
@@ -260,7 +251,7 @@ class Select(Block):
             self,
             outputs=tuple([Output(name, scalar(value)) for name, value in self.outputs]),
             having=self.having and scalar(self.having),
-            order=tuple(map(scalar, self.order)),
+            order=with_sorted_values(self.order, scalar),
             distinct_on=tuple(map(scalar, self.distinct_on)),
         )
 
@@ -268,11 +259,12 @@ class Select(Block):
         """Return its queries of WITH, and its items."""
         return [*self.ctes, *self.items]
 
-    def scalars(self) -> Sequence[exp.Expr]:
+    def scalars(self) -> Sequence[Scalar]:
         """Return the scalars of all clauses."""
         single = filter(None, (self.where, self.having, self.limit, self.offset))
         locked = [part for lock in self.locks for part in lock.key]
-        return [*super().scalars(), *single, *group_keys(self.group), *self.distinct_on, *self.order, *locked, *self.runs_for]
+        keys = [*group_keys(self.group), *self.distinct_on, *sorted_values(self.order)]
+        return [*super().scalars(), *single, *keys, *locked, *self.runs_for]
 
     def with_parts(self, input_: ChangeInput, scalar: ChangeScalar) -> Self:
         """Replace these."""
@@ -284,7 +276,7 @@ class Select(Block):
             group=_with_keys(self.group, scalar),
             having=self.having and scalar(self.having),
             distinct_on=tuple(map(scalar, self.distinct_on)),
-            order=tuple(map(scalar, self.order)),
+            order=with_sorted_values(self.order, scalar),
             limit=self.limit and scalar(self.limit),
             offset=self.offset and scalar(self.offset),
             locks=tuple([lock._replace(key=tuple(map(scalar, lock.key))) for lock in self.locks]),
@@ -413,16 +405,16 @@ class ParameterTable(NamedTuple):
 class ValuesList(_Node):
     """Rows of scalars, perhaps none.  A value that its column can hold may have another type.
 
-    table: the only row is evaluated for each row of this.  It names the columns by `Var`s, because a `Column` is one of an outer query.
+    table: the only row is evaluated for each row of this.  Its columns are `CellValue`s; a `ColumnRef` is one of an outer query.
     """
 
-    rows: tuple[tuple[exp.Expr, ...], ...]
+    rows: tuple[tuple[Scalar, ...], ...]
     name: str
     columns: tuple[str, ...]
     types: tuple[SqlType, ...]
     table: ParameterTable | None = None
 
-    def scalars(self) -> Sequence[exp.Expr]:
+    def scalars(self) -> Sequence[Scalar]:
         """Return the values, row by row."""
         return [value for row in self.rows for value in row]
 
@@ -445,14 +437,14 @@ class Modify(_Node):
 
     write: TableWrite
     source: "Query | ValuesList"
-    values: tuple[exp.Expr, ...]
+    values: tuple[Scalar, ...]
     columns: tuple[str, ...]
 
     def inputs(self) -> "Sequence[Relational]":
         """Return its source."""
         return (self.source,)
 
-    def scalars(self) -> Sequence[exp.Expr]:
+    def scalars(self) -> Sequence[Scalar]:
         """Return its values."""
         return self.values
 
@@ -493,7 +485,7 @@ def _ctes(ctes: Sequence[CommonTable], change: ChangeInput) -> tuple[CommonTable
     return tuple(changed)
 
 
-def group_keys(group: Iterable[GroupElement]) -> list[exp.Expr]:
+def group_keys(group: Iterable[GroupElement]) -> list[Scalar]:
     """Return the keys of a GROUP BY, each as often as it stands there."""
     return [key for each in group for key in (group_keys(each.parts) if isinstance(each, GroupingList) else [each])]
 
@@ -518,78 +510,58 @@ class SubQueryKind(enum.Enum):
     ALL = enum.auto()
 
 
-class SubQuery(exp.Expression):
-    """A query in a bound scalar.  One of the kind ANY or ALL stands in a `Quantified`, and has the type of its column.
+class SubQuery(Scalar, frozen=True, eq=False):
+    """A query in a scalar.  One of the kind ANY or ALL stands in a `Quantified`, and has the type of its column."""
 
-    A walk over the scalar enters the query.  A copy of the scalar shares it, so only `rewriting` may replace parts of it.
-    """
-
-    arg_types: ClassVar[dict[str, bool]] = {"kind": True, "query": True}
-
-    @staticmethod
-    def of(kind: SubQueryKind, query: Query, type_: SqlType) -> "SubQuery":
-        """Make one."""
-        node = SubQuery(kind=kind, query=query)
-        mark(node, type_, nullable=kind in (SubQueryKind.VALUE, SubQueryKind.ANY, SubQueryKind.ALL))
-        return node
-
-    @property
-    def kind(self) -> SubQueryKind:
-        """What it makes of the rows."""
-        kind: SubQueryKind = self.args["kind"]
-        return kind
-
-    @property
-    def query(self) -> Query:
-        """Its query.  That has one column, except in EXISTS."""
-        query: Query = self.args["query"]
-        return query
+    kind: SubQueryKind
+    query: Query
+    """It has one column, except in EXISTS."""
 
     def with_query(self, query: Relational) -> "SubQuery":
         """Return it with another query of the same type."""
-        return self if query is self.query else with_facts_of(self, SubQuery(kind=self.kind, query=_query(query)))
+        return self if query is self.query else msgspec.structs.replace(self, query=_query(query))
 
-    def iter_expressions(self, reverse: bool = False) -> Iterator[Any]:
-        """Let sqlglot's walks enter the query."""
-        return reversed(self.query.trees()) if reverse else iter(self.query.trees())
+    def signature(self) -> object:
+        """Return its kind and its query, which equals only itself."""
+        return self.kind, self.query
 
 
-class Quantified(exp.Expression):
-    """Compares a value, `this`, with any or all rows of a query.  IN is `= ANY`."""
+def sub_query(kind: SubQueryKind, query: Query, type_: SqlType) -> SubQuery:
+    """Make a sub-query."""
+    (evaluated, declared), is_nullable = split_type(type_), kind in (SubQueryKind.VALUE, SubQueryKind.ANY, SubQueryKind.ALL)
+    return SubQuery(kind, query, type=evaluated, declared=declared, is_nullable=is_nullable)
 
-    arg_types: ClassVar[dict[str, bool]] = {"this": True, "comparison": True, "rows": True}
 
-    @staticmethod
-    def of(value: exp.Expr, comparison: type[exp.Expr], rows: SubQuery) -> exp.Expr:
-        """Make one."""
-        return mark(Quantified(this=value, comparison=comparison, rows=rows), BOOL)
+class Quantified(Scalar, frozen=True, eq=False):
+    """Compares a value, its first operand, with any or all rows of a query.  IN is `= ANY`."""
 
-    @property
-    def comparison(self) -> type[exp.Expr]:
-        """The class of the comparison with one row."""
-        comparison: type[exp.Expr] = self.args["comparison"]
-        return comparison
+    operator: Comparator
 
     @property
     def rows(self) -> SubQuery:
-        """The right side."""
-        rows: SubQuery = self.args["rows"]
+        """The second operand."""
+        rows = self.operands[1]
+        assert isinstance(rows, SubQuery), rows
         return rows
 
     @property
     def is_in(self) -> bool:
         """Whether it asks if the value is among the rows."""
-        return self.comparison is exp.EQ and self.rows.kind is SubQueryKind.ANY
+        return self.operator is Comparator.EQ and self.rows.kind is SubQueryKind.ANY
+
+    def signature(self) -> object:
+        """Return its operator."""
+        return self.operator
 
 
-def own_nodes(*scalars: exp.Expr) -> list[exp.Expr]:
-    """Return the nodes of bound or parsed scalars, without those inside their sub-queries, columns and parameters."""
+def quantified(value: Scalar, operator: Comparator, rows: SubQuery) -> Quantified:
+    """Make a comparison with the rows of a query."""
+    return Quantified(operator, operands=(value, rows), type=BOOL)
+
+
+def own_nodes(*scalars: Scalar) -> list[Scalar]:
+    """Return the nodes of some scalars level by level, without those inside their sub-queries."""
     nodes = list(scalars)
     for node in nodes:
-        if not isinstance(node, (exp.Column, exp.Parameter, exp.Query)):
-            for value in node.args.values():
-                if type(value) is list:
-                    nodes += [each for each in value if isinstance(each, exp.Expr)]
-                elif isinstance(value, exp.Expr):
-                    nodes.append(value)
+        nodes += node.operands
     return nodes

@@ -10,13 +10,11 @@ Invariants:
 
 from dataclasses import replace
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import engine_text, type_of
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
-from dsdb.sql.bind.relational import Derived, Output, Relational, Select, SubQuery, own_nodes
-from dsdb.sql.bind.render import is_plain_sum, render_plain_sum
-from dsdb.sql.bind.rewriting import rewritten
+from dsdb.sql.duckdb.printer import is_plain_sum, render_plain_sum
+from dsdb.sql.ir.properties import is_group_aggregate
+from dsdb.sql.ir.relational import Derived, Output, Relational, Select, SubQuery, own_nodes
+from dsdb.sql.ir.rewriting import rewritten
+from dsdb.sql.ir.scalars import Scalar, as_aggregate, engine_text
 from dsdb.sql.types.sql_type import UNKNOWN
 
 
@@ -36,9 +34,9 @@ def with_shared_summands(select: Relational) -> Relational:
             levels[level].append(Output(names[text], engine_text(text, UNKNOWN)))
         return names[text]
 
-    def printed(node: exp.Expr) -> exp.Expr | None:
+    def printed(node: Scalar) -> Scalar | None:
         if _is_shared(node):
-            return engine_text(render_plain_sum(node, share), type_of(node))
+            return engine_text(render_plain_sum(as_aggregate(node), share), node.type)
         return node if isinstance(node, SubQuery) else None
 
     changed = select.with_results(lambda value: rewritten(value, printed))
@@ -47,5 +45,5 @@ def with_shared_summands(select: Relational) -> Relational:
     return changed
 
 
-def _is_shared(node: exp.Expr) -> bool:
+def _is_shared(node: Scalar) -> bool:
     return is_group_aggregate(node) and is_plain_sum(node)

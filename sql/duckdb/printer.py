@@ -1,7 +1,7 @@
 """Prints bound trees as SQL for the engine, DuckDB.
 
 This module prints scalar expressions.  They have all parentheses, and each constant and cast has its type, because DuckDB infers types
-differently than PostgreSQL.  `query_sql` prints the query around them.
+differently than PostgreSQL.  `query_printer` prints the query around them.
 
 Invariants:
 - In the engine a printed expression has the type that `engine_type` returns for its bound type (of a DECIMAL, only the scale).
@@ -16,43 +16,12 @@ from contextlib import nullcontext
 from decimal import Decimal
 from typing import Any
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import (
-    TESTED,
-    CellValue,
-    EngineText,
-    Render,
-    arguments_of,
-    branches_of,
-    call_of,
-    constant,
-    constant_of,
-    decimal_type,
-    domain_test,
-    else_of,
-    engine_text,
-    is_constant,
-    is_distinct,
-    is_typed,
-    overload_of,
-    parameter_of,
-    results_of,
-    type_of,
-    vector_function_of,
-)
-from dsdb.sql.bind.call_clauses import FrameEnd, SortKey, WindowFrame, filter_of, frame_of, partition_of, sort_keys_of
-from dsdb.sql.bind.engine_casts import engine_cast, engine_type
-from dsdb.sql.bind.facts import IS_EXPLICIT_CAST, PARAMETER
-from dsdb.sql.bind.float_checks import engine_checked, may_overflow
-from dsdb.sql.bind.guards import engine_coalesce, engine_connector, filtered_call, has_guard
-from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
-from dsdb.sql.bind.query_sql import QueryPrinter
-from dsdb.sql.bind.relational import Quantified, SubQuery, SubQueryKind
-from dsdb.sql.bind.rewriting import with_columns
-from dsdb.sql.bind.scalars.arrays import is_flat
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
-from dsdb.sql.bind.volatile_values import engine_with_draws, with_draws_as_columns
+from dsdb.sql.duckdb.casts import engine_cast, engine_type
+from dsdb.sql.duckdb.draws import engine_with_draws
+from dsdb.sql.duckdb.float_checks import engine_checked, may_overflow
+from dsdb.sql.duckdb.guards import engine_coalesce, engine_connector, filtered_call, has_guard
+from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
+from dsdb.sql.duckdb.query_printer import QueryPrinter
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import ENGINE_NAMES, OrderedValues, engine_ordered_set, engine_percentiles
@@ -74,7 +43,46 @@ from dsdb.sql.functions.domains import TESTED_ITEMS
 from dsdb.sql.functions.json.engine import by_integer, needed_text
 from dsdb.sql.functions.short_decimals import engine_plain_call
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
-from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS
+from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
+from dsdb.sql.ir.properties import is_flat
+from dsdb.sql.ir.relational import Quantified, SubQuery, SubQueryKind
+from dsdb.sql.ir.rewriting import with_columns, with_draws_as_columns
+from dsdb.sql.ir.scalars import (
+    ORDER_COMPARATORS,
+    TESTED,
+    AggregateCall,
+    And,
+    Call,
+    Case,
+    Cast,
+    CellValue,
+    Coalesce,
+    ColumnRef,
+    Comparator,
+    Comparison,
+    Constant,
+    EngineSpelling,
+    EngineText,
+    FrameEnd,
+    InList,
+    IsNull,
+    Not,
+    Or,
+    Over,
+    Parameter,
+    Render,
+    Scalar,
+    SortKey,
+    WindowFrame,
+    call_of,
+    comparator_of,
+    constant,
+    constant_of,
+    decimal_type,
+    engine_text,
+    in_list,
+    is_constant,
+)
 from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, SqlType, TypeName
 from dsdb.sql.types.text_format import render_constant as render_constant
 from dsdb.storage.arrays import ShapedArray
@@ -88,7 +96,7 @@ def engine_output(column_sql: str, type_: SqlType) -> str:
     return f"CAST({column_sql} AS {engine_type(type_)})"
 
 
-def engine_sql(bound: exp.Expr) -> str:
+def engine_sql(bound: Scalar) -> str:
     """Print a bound scalar for the engine.  Raises FeatureNotSupportedError."""
     return engine_with_draws(bound, render) or render(bound)
 
@@ -97,9 +105,9 @@ ENGINE = QueryPrinter(engine_sql, lambda condition: _render_condition(condition,
 """Prints bound queries and their clauses."""
 
 
-def _sort_key(node: exp.Expr, text: str) -> str:
+def _sort_key(node: Scalar, text: str) -> str:
     """Print the key by which ORDER BY, GROUP BY and DISTINCT compare a value."""
-    return engine_sort_key(text, type_of(node)) if is_typed(node) else text
+    return engine_sort_key(text, node.type)
 
 
 def _has_own_key(type_: SqlType) -> bool:
@@ -107,37 +115,37 @@ def _has_own_key(type_: SqlType) -> bool:
     return type_.has_spellings and not type_.is_numeric
 
 
-def _comparable(*nodes: exp.Expr, key: Callable[[str, SqlType], str] = engine_equality_key) -> list[str]:
+def _comparable(*nodes: Scalar, key: Callable[[str, SqlType], str] = engine_equality_key) -> list[str]:
     """Print values so that the engine compares them correctly with one another.  key: `engine_sort_key` if it orders them."""
     narrow = [_narrow_constant(node) for node in nodes]
     if key is engine_equality_key and all(map(_has_one_spelling, nodes[1:])):
         return [render(node) for node in nodes]
-    if _has_own_key(type_of(nodes[0])) or type_of(nodes[0]).is_array:
-        return [key(render(node), type_of(node)) for node in nodes]
-    if all(type_of(node) != NUMERIC for node in narrow):
+    if _has_own_key(nodes[0].type) or nodes[0].type.is_array:
+        return [key(render(node), node.type) for node in nodes]
+    if all(node.type != NUMERIC for node in narrow):
         return [render(node) for node in narrow]
-    return _compared_as_numbers(narrow) or [_comparison_key(render(node), type_of(node)) for node in narrow]
+    return _compared_as_numbers(narrow) or [_comparison_key(render(node), node.type) for node in narrow]
 
 
-def _has_one_spelling(node: exp.Expr) -> bool:
+def _has_one_spelling(node: Scalar) -> bool:
     """Tell whether a node is a constant JSONB without numbers, which only the same text equals."""
-    text = str(constant_of(node)) if type_of(node).is_json and is_constant(node) else "0"
+    text = str(constant_of(node)) if node.type.is_json and is_constant(node) else "0"
     return text[0] == '"' or not any(map(str.isdigit, text))
 
 
-def _compared_as_numbers(nodes: Sequence[exp.Expr]) -> list[str] | None:
+def _compared_as_numbers(nodes: Sequence[Scalar]) -> list[str] | None:
     """Print a plain DECIMAL and a number of fixed scale so that the latter need not become text.  None for other operands."""
     bare = [_uncast(node) for node in nodes]
-    fixed = [node for node in bare if type_of(node) != NUMERIC]
-    if len(bare) != 2 or len(fixed) != 1 or is_constant(fixed[0]) or not _has_spare_digit(type_of(fixed[0])):
+    fixed = [node for node in bare if node.type != NUMERIC]
+    if len(bare) != 2 or len(fixed) != 1 or is_constant(fixed[0]) or not _has_spare_digit(fixed[0].type):
         return None
-    return [render(node) if node is fixed[0] else engine_compared(render(node), type_of(fixed[0])) for node in bare]
+    return [render(node) if node is fixed[0] else engine_compared(render(node), fixed[0].type) for node in bare]
 
 
-def _uncast(node: exp.Expr) -> exp.Expr:
+def _uncast(node: Scalar) -> Scalar:
     """Return the number of fixed scale that a plain DECIMAL is cast from, or else the node itself."""
-    is_cast = isinstance(node, exp.Cast) and type_of(node) == NUMERIC and not is_constant(node)
-    return node.this if is_cast and _has_spare_digit(type_of(node.this)) else node
+    is_cast = isinstance(node, Cast) and node.type == NUMERIC
+    return node.operands[0] if is_cast and _has_spare_digit(node.operands[0].type) else node
 
 
 def _has_spare_digit(type_: SqlType) -> bool:
@@ -147,9 +155,9 @@ def _has_spare_digit(type_: SqlType) -> bool:
     return type_.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)
 
 
-def _narrow_constant(node: exp.Expr) -> exp.Expr:
+def _narrow_constant(node: Scalar) -> Scalar:
     """Narrow a plain DECIMAL constant to the precision of its digits, so that a column is compared with it as a number, not as text."""
-    value = constant_of(node) if is_constant(node) and type_of(node) == NUMERIC else None
+    value = constant_of(node) if is_constant(node) and node.type == NUMERIC else None
     return constant(value, decimal_type(value)) if isinstance(value, Decimal) else node
 
 
@@ -158,23 +166,22 @@ def _comparison_key(text: str, type_: SqlType) -> str:
     return engine_sort_key(engine_cast(text, type_, NUMERIC), NUMERIC)
 
 
-def render(node: exp.Expr) -> str:
+def render(node: Scalar) -> str:
     """Print one bound scalar."""
-    if is_constant(node):
-        number = parameter_of(node)
-        table_sql = None if number is None else move_to_table(number, constant_of(node), type_of(node))
-        return table_sql or render_constant(constant_of(node), type_of(node))
-    if call_of(node) is not None:
-        return _render_call(node, "")
     return _RENDERERS[type(node)](node)
 
 
-def _render_condition(node: exp.Expr, operand: Render = render) -> str:
+def _render_constant(node: Constant) -> str:
+    table_sql = None if node.parameter is None else move_to_table(node.parameter, node.value, node.type)
+    return table_sql or render_constant(node.value, node.type)
+
+
+def _render_condition(node: Scalar, operand: Render = render) -> str:
     """Print a condition that chooses rows or a branch.  There the engine stops at the operand of AND or OR that decides."""
-    if not isinstance(node, exp.And | exp.Or) or (operand is not render and with_draws_as_columns(node)[1]):
+    if not isinstance(node, And | Or) or (operand is not render and with_draws_as_columns(node)[1]):
         search = _render_search(node)
         return operand(node) if search is None else f"({search} AND {operand(node)})"
-    return f"({_render_condition(node.this, operand)} {node.key.upper()} {_render_condition(node.expression, operand)})"
+    return "(" + f" {type(node).__name__.upper()} ".join([_render_condition(each, operand) for each in node.operands]) + ")"
 
 
 _JSON_PARTS = frozenset(
@@ -182,22 +189,23 @@ _JSON_PARTS = frozenset(
 )
 
 
-def _render_search(node: exp.Expr) -> str | None:
+def _render_search(node: Scalar) -> str | None:
     """Print a search that must succeed if a part of a JSONB column equals a constant.  It takes a third of the time of parsing."""
-    if not isinstance(node, exp.EQ) or call_of(document := node.this) not in _JSON_PARTS or not is_constant(node.expression):
+    if comparator_of(node) is not Comparator.EQ or call_of(node.operands[0]) not in _JSON_PARTS or not is_constant(node.operands[1]):
         return None
+    document = node.operands[0]
     while call_of(document) in _JSON_PARTS:
-        document = arguments_of(document)[0]
-    value, type_ = constant_of(node.expression), type_of(node.this)
-    if not isinstance(document, exp.Column) or not isinstance(value, str) or not (type_ == TEXT or type_.is_json):
+        document = document.operands[0]
+    value, type_ = constant_of(node.operands[1]), node.operands[0].type
+    if not isinstance(document, ColumnRef) or not isinstance(value, str) or not (type_ == TEXT or type_.is_json):
         return None
     needed = needed_text(value, as_text=type_ == TEXT)
     return needed and f"contains({render(document)}, {render_constant(needed, TEXT)})"
 
 
-def _render_tested(node: exp.Expr, test: exp.Expr) -> str:
+def _render_tested(node: Scalar, test: Scalar) -> str:
     """Print the check of a domain's value, or of an array's items."""
-    value, _, *passed = node.expressions
+    value, _, *passed = node.operands
     named = {f"{TESTED}{number}": each for number, each in enumerate(passed, start=1)}
     holds = render(with_columns(test, named))
     if call_of(node) == TESTED_ITEMS:
@@ -205,24 +213,25 @@ def _render_tested(node: exp.Expr, test: exp.Expr) -> str:
     return f"list_transform([{render(value)}], lambda {TESTED}: CASE WHEN {holds} THEN {TESTED} END)[1]"
 
 
-def _render_items(array: exp.Expr) -> str:
+def _render_items(array: Scalar) -> str:
     """Print the list of an array's items."""
     return render(array) if is_flat(array) else engine_items(render(array))
 
 
-def _render_call(node: exp.Expr, clause: str) -> str:
-    if (test := domain_test(node)) is not None:
-        return _render_tested(node, test)
+def _render_call(node: Call, clause: str = "") -> str:
+    """Print a call.  clause: the FILTER and OVER of an aggregate."""
+    if node.domain_test is not None:
+        return _render_tested(node, node.domain_test)
     if may_overflow(node):
         return engine_checked(node, render)
-    overload = overload_of(node)
-    nodes = arguments_of(node)
+    overload, nodes = node.overload, node.arguments
+    aggregate = node if isinstance(node, AggregateCall) else None
     if overload.key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=overload.name == "<>ALL")) is not None:
         return listed
-    types = [type_of(argument) for argument in nodes]
-    if (vector := vector_function_of(node)) is not None:
+    types = [argument.type for argument in nodes]
+    if (vector := node.vector_function) is not None:
         return f'"{vector.engine_name}"({", ".join(map(engine_cast, map(render, nodes), types, vector.arguments))})'
-    if overload.plain_function is not None and (overload.engine is None or NUMERIC in (*types, type_of(node))):
+    if overload.plain_function is not None and (overload.engine is None or NUMERIC in (*types, node.type)):
         if all(map(is_constant, nodes)):
             return _render_folded(node, nodes)
         codes = [overload.argument(place) for place in range(len(nodes))]
@@ -233,83 +242,82 @@ def _render_call(node: exp.Expr, clause: str) -> str:
             return engine_plain_call(overload.plain_function, overload.short_rule, values)
         return f"{overload.plain_function}({', '.join(values)})"
     if overload.reads_catalog and is_constant(nodes[-1]) and is_fixed(node):
-        return render_constant(compile_scalar(node, {})((), ()), type_of(node))
+        return render_constant(compile_scalar(node, {})((), ()), node.type)
     if overload.engine is None:
         return _render_folded(node, nodes)
-    if is_plain_sum(node):
-        return _render_plain_sum(node, clause)
-    if overload.name in ENGINE_NAMES:
-        return _render_ordered_set(node, clause)
+    if aggregate is not None and is_plain_sum(aggregate):
+        return _render_plain_sum(aggregate, clause)
+    if aggregate is not None and overload.name in ENGINE_NAMES:
+        return _render_ordered_set(aggregate, clause)
     is_set = overload.kind is FunctionKind.SET
     arguments = _render_arguments(nodes, engine_sql if is_set else render, is_template=isinstance(overload.engine, str))
     if overload.usual is not None and (faster := overload.usual(*arguments)) is not None:
         return faster
     if overload.any_shape is not None:
-        return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, type_of(node))
-    if overload.name == "string_agg" and not is_constant(nodes[1]):
-        return _render_separated(node, arguments, clause)
-    if is_distinct(node) and overload.name in ("array_agg", "string_agg"):
-        return _render_distinct(node, arguments, clause)
-    if is_distinct(node) and not types[0].has_plain_equality and overload.name == "count":
+        return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, node.type)
+    if aggregate is not None and overload.name == "string_agg" and not is_constant(nodes[1]):
+        return _render_separated(aggregate, arguments, clause)
+    is_distinct, order = (False, ()) if aggregate is None else (aggregate.is_distinct, aggregate.order)
+    if aggregate is not None and is_distinct and overload.name in ("array_agg", "string_agg"):
+        return _render_distinct(aggregate, arguments, clause)
+    if is_distinct and not types[0].has_plain_equality and overload.name == "count":
         arguments[0] = engine_sort_key(arguments[0], types[0])
     template = overload.engine
     if callable(template):
         if overload.kind is FunctionKind.SCALAR:
-            return template(arguments, types, type_of(node))
+            return template(arguments, types, node.type)
         # Braces of the arguments, as in a regular expression, are not places of the template.
-        template = template([argument.replace("{", "{{").replace("}", "}}") for argument in arguments], types, type_of(node))
+        template = template([argument.replace("{", "{{").replace("}", "}}") for argument in arguments], types, node.type)
     fields: dict[str, Any] = {"all": ", ".join(arguments)}
     if overload.kind is not FunctionKind.SCALAR:
-        order = sort_keys_of(node)
-        distinct = "DISTINCT " if is_distinct(node) else ""
+        distinct = "DISTINCT " if is_distinct else ""
         fields |= {"d": distinct, "o": f" ORDER BY {_render_order(order)}" if order else "", "c": clause}
-        fields["t"] = engine_type(type_of(node))
+        fields["t"] = engine_type(node.type)
     return template.format(*arguments, **fields)
 
 
-def is_plain_sum(node: exp.Expr) -> bool:
-    """Tell whether a node is sum or avg of a plain DECIMAL, or the FILTER around one."""
-    call = node.this if isinstance(node, exp.Filter) else node
-    return call_of(call) in ("sum(numeric)", "avg(numeric)") and type_of(arguments_of(call)[0]) == NUMERIC
+def is_plain_sum(node: Scalar) -> bool:
+    """Tell whether a node is sum or avg of a plain DECIMAL."""
+    return call_of(node) in ("sum(numeric)", "avg(numeric)") and node.operands[0].type == NUMERIC
 
 
-def render_plain_sum(node: exp.Expr, share: Share) -> str:
+def render_plain_sum(node: AggregateCall, share: Share) -> str:
     """Print such a node, which has no OVER.  share: names the values that its aggregates read."""
     return _render_plain_sum(filtered_call(node), _filter_clause(node), share)
 
 
-def _render_plain_sum(node: exp.Expr, clause: str, share: Share | None = None) -> str:
-    name, [summed] = overload_of(node).name, arguments_of(node)
+def _render_plain_sum(node: AggregateCall, clause: str, share: Share | None = None) -> str:
+    name, [summed] = node.overload.name, node.arguments
     if (fixed := _with_fixed_scale(summed)) is not None:
-        value = f"{'DISTINCT ' if is_distinct(node) else ''}{render(fixed)}"
-        total = engine_cast(engine_sum(value, type_of(fixed), clause), sum_aggregate_type([type_of(fixed)], ()), NUMERIC)
+        value = f"{'DISTINCT ' if node.is_distinct else ''}{render(fixed)}"
+        total = engine_cast(engine_sum(value, fixed.type, clause), sum_aggregate_type([fixed.type], ()), NUMERIC)
         count = f"count({value}){clause}"
-    elif is_distinct(node):
+    elif node.is_distinct:
         return engine_distinct(name, render(summed), clause)
     else:
         total, count = engine_plain_sum(render(summed), clause, share)
     return total if name == "sum" else engine_quotient(total, count)
 
 
-def _render_ordered_set(node: exp.Expr, clause: str) -> str:
+def _render_ordered_set(node: AggregateCall, clause: str) -> str:
     """Print mode or a percentile."""
-    [item] = sort_keys_of(node)
-    value, given = render(item.value), node.expressions[0] if node.expressions else None
-    chosen = OrderedValues(value, _sort_key(item.value, value), item.direction, type_of(item.value), clause)
+    [item] = node.order
+    value, given = render(item.value), node.arguments[0] if node.arguments else None
+    chosen = OrderedValues(value, _sort_key(item.value, value), item.direction, item.value.type, clause)
     if given is not None and is_constant(given) and isinstance(fractions := constant_of(given), tuple | ShapedArray):
-        return engine_percentiles(node.name, fractions, chosen, type_of(node))
+        return engine_percentiles(node.name, fractions, chosen, node.type)
     with large_values_in_text():
         return engine_ordered_set(node.name, "" if given is None else render(given), chosen)
 
 
-def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
+def _with_fixed_scale(node: Scalar) -> Scalar | None:
     """Return a plain CASE as a DECIMAL(p, s), if only a NULL has made it plain.  The engine sums these some thirty times as fast."""
-    if not isinstance(node, exp.Case) or is_constant(node):
+    if not isinstance(node, Case):
         return None
-    values = results_of(node)
+    values = node.results
     bare = [None if is_constant(value) and constant_of(value) is None else _uncast(_narrow_constant(value)) for value in values]
-    bare = [(_with_fixed_scale(value) or value) if value is not None and type_of(value) == NUMERIC else value for value in bare]
-    types = [type_of(value) for value in bare if value is not None]
+    bare = [(_with_fixed_scale(value) or value) if value is not None and value.type == NUMERIC else value for value in bare]
+    types = [value.type for value in bare if value is not None]
     if not types or not all(map(_has_spare_digit, types)):
         return None
     precisions, scales = zip(*map(precision_and_scale, types))
@@ -317,23 +325,23 @@ def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
         return None
     fixed = decimal_of(max(precisions), scales[0])
     *results, default = [f"CAST({'NULL' if value is None else render(value)} AS {engine_type(fixed)})" for value in bare]
-    branches = " ".join(f"WHEN {_render_condition(when)} THEN {result}" for (when, _), result in zip(branches_of(node), results))
+    branches = " ".join(f"WHEN {_render_condition(when)} THEN {result}" for when, result in zip(node.conditions, results))
     return engine_text(f"(CASE {branches} ELSE {default} END)", fixed)
 
 
-def _render_arguments(nodes: Sequence[exp.Expr], print_: Render, *, is_template: bool) -> list[str]:
+def _render_arguments(nodes: Sequence[Scalar], print_: Render, *, is_template: bool) -> list[str]:
     """Print the arguments of a call.  Items beside an array may end up in a lambda."""
-    has_lambda = not is_template and any(type_of(node).is_array for node in nodes)
+    has_lambda = not is_template and any(node.type.is_array for node in nodes)
     printed = []
     for node in nodes:
-        with large_values_in_text() if has_lambda and not type_of(node).is_array else nullcontext():
+        with large_values_in_text() if has_lambda and not node.type.is_array else nullcontext():
             printed.append(print_(node))
     return printed
 
 
-def _render_distinct(node: exp.Expr, arguments: Sequence[str], clause: str) -> str:
+def _render_distinct(node: AggregateCall, arguments: Sequence[str], clause: str) -> str:
     """Print array_agg or string_agg with DISTINCT.  PostgreSQL sorts the values to find the distinct ones, also without ORDER BY."""
-    value, type_, order = arguments[0], type_of(node.expressions[0]), sort_keys_of(node)
+    value, type_, order = arguments[0], node.operands[0].type, node.order
     direction = (order[0] if order else SortKey(node)).direction
     if (key := engine_sort_key(value, type_)) == value:
         items = "list_sort(list(DISTINCT {}){}, '{}', '{}')".format(value, clause, *direction.split(" ", 1))
@@ -347,13 +355,13 @@ def _render_distinct(node: exp.Expr, arguments: Sequence[str], clause: str) -> s
     return f"list_aggregate({items}, 'string_agg', coalesce({arguments[1]}, ''))"
 
 
-def _render_separated(node: exp.Expr, arguments: Sequence[str], clause: str) -> str:
+def _render_separated(node: AggregateCall, arguments: Sequence[str], clause: str) -> str:
     """Print string_agg with a separator that may differ between rows.  The engine's own takes only a constant."""
-    is_bytes, order = type_of(node) == BYTEA, sort_keys_of(node)
+    is_bytes, order = node.type == BYTEA, node.order
     item = "{{'text': {}, 'before': {}}}".format(*[f"hex({each})" if is_bytes else each for each in arguments])
-    if is_distinct(node):
-        key = f"row({', '.join(map(_sort_key, arguments_of(node), arguments))})"
-        order_by = _render_order([*order, *map(SortKey, arguments_of(node))])
+    if node.is_distinct:
+        key = f"row({', '.join(map(_sort_key, node.arguments, arguments))})"
+        order_by = _render_order([*order, *map(SortKey, node.arguments)])
         items = engine_first_of_keys(f"list({{'k': {key}, 'v': {item}}} ORDER BY {order_by}){clause}")
     else:
         items = f"list({item}{f' ORDER BY {_render_order(order)}' if order else ''}){clause}"
@@ -362,38 +370,38 @@ def _render_separated(node: exp.Expr, arguments: Sequence[str], clause: str) -> 
     return ("unhex({})" if is_bytes else "{}").format(f"list_aggregate({parts}, 'string_agg', '')")
 
 
-def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
-    overload = overload_of(node)
+def _render_folded(node: Call, arguments: Sequence[Scalar]) -> str:
+    overload = node.overload
     if overload.evaluate is None or not all(is_constant(argument) for argument in arguments):
         raise FeatureNotSupportedError(f"{overload.name} is only supported with constant arguments in this query")
-    return render_constant(compile_scalar(node, {})((), ()), type_of(node))
+    return render_constant(compile_scalar(node, {})((), ()), node.type)
 
 
 def _render_order(order: Sequence[SortKey]) -> str:
     return ", ".join([f"{_sort_key(key.value, render(key.value))} {key.direction}" for key in order])
 
 
-def _render_filter(node: exp.Expr) -> str:
-    return _render_call(filtered_call(node), _filter_clause(node))
-
-
-def _filter_clause(node: exp.Expr) -> str:
-    condition = filter_of(node)
+def _filter_clause(node: AggregateCall) -> str:
+    condition = node.condition
     if condition is None:
         return ""
     # The engine computes a FILTER as a value, so all operands of its AND and OR.
     return f" FILTER (WHERE {f'CASE WHEN {_render_condition(condition)} THEN TRUE END' if has_guard(condition) else render(condition)})"
 
 
-def _render_window(node: exp.Expr) -> str:
-    partition, (order, frame) = partition_of(node), _with_wide_range(sort_keys_of(node), frame_of(node))
+def _render_aggregate(node: AggregateCall) -> str:
+    return _render_call(filtered_call(node), _filter_clause(node) + ("" if node.over is None else _over_clause(node.over)))
+
+
+def _over_clause(over: Over) -> str:
+    partition, (order, frame) = over.partition, _with_wide_range(list(over.order), over.frame)
     parts = ["PARTITION BY " + ", ".join([_sort_key(item, render(item)) for item in partition])] if partition else []
     if order:
         parts.append(f"ORDER BY {_render_order(order)}")
     if frame is not None:
         parts.append(f"{frame.unit} BETWEEN {_render_frame_end(frame.start)} AND {_render_frame_end(frame.end)}")
         parts += [f"EXCLUDE {frame.excluded}"] if frame.excluded else []
-    return _render_call(filtered_call(node), f"{_filter_clause(node)} OVER ({' '.join(parts)})")
+    return f" OVER ({' '.join(parts)})"
 
 
 _RANGE_SCALE = 12
@@ -405,21 +413,20 @@ def _with_wide_range(order: list[SortKey], frame: WindowFrame | None) -> tuple[l
     if frame is None or frame.unit != "RANGE" or not frame.offsets:
         return order, frame
     nodes = [order[0].value, *frame.offsets]
-    key = type_of(nodes[0])
+    key = nodes[0].type
     if key.is_float:
         wide = DOUBLE
     elif key.is_numeric:
-        wide = SqlType(TypeName.DECIMAL, 38, max(_RANGE_SCALE if type_of(node) == NUMERIC else type_of(node).scale or 0 for node in nodes))
+        wide = SqlType(TypeName.DECIMAL, 38, max(_RANGE_SCALE if node.type == NUMERIC else node.type.scale or 0 for node in nodes))
     elif key.name is TypeName.TIME:
         wide = INTERVAL  # a time would wrap around at midnight
     else:
         return order, frame
 
-    def widened(node: exp.Expr) -> exp.Expr:
-        return engine_text(engine_cast(render(node), type_of(node), wide), wide)
+    def widened(node: Scalar) -> Scalar:
+        return engine_text(engine_cast(render(node), node.type, wide), wide)
 
-    start, end = (FrameEnd(each.side, each.offset and widened(each.offset)) for each in (frame.start, frame.end))
-    return [order[0]._replace(value=widened(order[0].value))], frame._replace(start=start, end=end)
+    return [order[0].of(widened(order[0].value))], frame.with_offsets(widened)
 
 
 def _render_frame_end(end: FrameEnd) -> str:
@@ -428,48 +435,47 @@ def _render_frame_end(end: FrameEnd) -> str:
     return f"UNBOUNDED {end.side}" if end.is_unbounded else end.side
 
 
-def _render_parameter(node: exp.Expr) -> str:
-    return f"CAST(${PARAMETER.of(node)} AS {engine_type(type_of(node))})"
+def _render_parameter(node: Parameter) -> str:
+    return f"CAST(${node.number} AS {engine_type(node.type)})"
 
 
 _SHORT_INTEGER = re.compile("-?[0-9]{1,18}")
 
 
-def _render_comparison(node: exp.Expr) -> str:
+def _render_comparison(node: Comparison) -> str:
     if (quick := _render_json_integer(node)) is not None:
         return quick
-    one, other = _comparable(node.this, node.expression, key=_key_for(type(node)))
-    return f"({one} {SYMBOLS[type(node)]} {other})"
+    one, other = _comparable(*node.operands, key=_key_for(node.operator))
+    return f"({one} {node.operator} {other})"
 
 
-def _render_json_integer(node: exp.Expr) -> str | None:
+def _render_json_integer(node: Comparison) -> str | None:
     """Print the order of a part of a JSONB and a constant integer, so that integers need no keys.  None for other comparisons."""
-    if _key_for(type(node)) is not engine_sort_key or call_of(node.this) not in _JSON_PARTS or not is_constant(node.expression):
+    part, other = node.operands
+    if node.operator not in ORDER_COMPARATORS or call_of(part) not in _JSON_PARTS or not is_constant(other):
         return None
-    type_, symbol, bound = type_of(node.this), SYMBOLS[type(node)], str(constant_of(node.expression))
+    type_, symbol, bound = part.type, node.operator, str(constant_of(other))
     if not type_.is_json or not _SHORT_INTEGER.fullmatch(bound):
         return None
-    key = engine_sort_key(render(node.expression), type_)
-    return by_integer(
-        render(node.this), "BIGINT", f"{{}} {symbol} {bound}".format, lambda part: f"{engine_sort_key(part, type_)} {symbol} {key}"
-    )
+    key = engine_sort_key(render(other), type_)
+    return by_integer(render(part), "BIGINT", f"{{}} {symbol} {bound}".format, lambda sql: f"{engine_sort_key(sql, type_)} {symbol} {key}")
 
 
-def _key_for(comparison: type[exp.Expr]) -> Callable[[str, SqlType], str]:
-    return engine_sort_key if comparison in (exp.LT, exp.LTE, exp.GT, exp.GTE) else engine_equality_key
+def _key_for(operator: Comparator) -> Callable[[str, SqlType], str]:
+    return engine_sort_key if operator in ORDER_COMPARATORS else engine_equality_key
 
 
 def _render_quantified(node: Quantified) -> str:
     """Print a value and a query so that the engine compares the value correctly with the query's values."""
-    value, rows, ours, theirs = engine_sql(node.this), render(node.rows), type_of(node.this), type_of(node.rows)
-    key = _key_for(node.comparison) if _has_own_key(ours) or ours.is_array else _comparison_key if NUMERIC in (ours, theirs) else None
+    value, rows, ours, theirs = engine_sql(node.operands[0]), render(node.rows), node.operands[0].type, node.rows.type
+    key = _key_for(node.operator) if _has_own_key(ours) or ours.is_array else _comparison_key if NUMERIC in (ours, theirs) else None
     if key is not None:
         value, rows = key(value, ours), f"(SELECT {key('v', theirs)} FROM {rows} AS q(v))"
-    return f"({value} IN {rows})" if node.is_in else f"({value} {SYMBOLS[node.comparison]} {node.rows.kind.name} {rows})"
+    return f"({value} IN {rows})" if node.is_in else f"({value} {node.operator} {node.rows.kind.name} {rows})"
 
 
 def _render_sub_query(node: SubQuery) -> str:
-    text, type_ = f"({ENGINE.query(node.query)})", type_of(node)
+    text, type_ = f"({ENGINE.query(node.query)})", node.type
     if node.kind in (SubQueryKind.ARRAY, SubQueryKind.ARRAY_OF_ARRAYS):
         return engine_collected(f"ARRAY{text}", (type_.element or type_) if node.kind is SubQueryKind.ARRAY else type_)
     return f"(EXISTS{text})" if node.kind is SubQueryKind.EXISTS else text
@@ -479,70 +485,73 @@ _CAST_ITEMS_MAX = 64
 """Longest IN list of integers in which each has a cast.  DuckDB parses a list without casts four times as fast, holding the GIL."""
 
 
-def _is_integer_constant(node: exp.Expr) -> bool:
-    return is_constant(node) and type_of(node).is_integer and constant_of(node) is not None
+def _is_integer_constant(node: Scalar) -> bool:
+    return is_constant(node) and node.type.is_integer and constant_of(node) is not None
 
 
-def _render_in(node: exp.Expr) -> str:
-    if len(node.expressions) > _CAST_ITEMS_MAX and type_of(node.this).is_integer and all(map(_is_integer_constant, node.expressions)):
-        return f"({render(node.this)} IN ({', '.join([str(constant_of(item)) for item in node.expressions])}))"
-    value, *items = _comparable(node.this, *node.expressions)
+def _render_in(node: InList) -> str:
+    tested, *listed = node.operands
+    if len(listed) > _CAST_ITEMS_MAX and tested.type.is_integer and all(map(_is_integer_constant, listed)):
+        return f"({render(tested)} IN ({', '.join([str(constant_of(item)) for item in listed])}))"
+    value, *items = _comparable(*node.operands)
     return f"({value} IN ({', '.join(items)}))"
 
 
 _LISTS = frozenset({"=ANY(any,anyarray)", "<>ALL(any,anyarray)"})
 
 
-def _render_in_array(operand: exp.Expr, array: exp.Expr, *, is_negated: bool) -> str | None:
+def _render_in_array(operand: Scalar, array: Scalar, *, is_negated: bool) -> str | None:
     """Print whether a value is among the items of an array that is the same for all rows; None for other arrays.
 
     The engine looks a value up in the list or sub-query of IN, but searches an array item by item.
     """
     given = array
-    while isinstance(given, exp.Cast) and not is_constant(given):
-        given = given.this
-    if not is_constant(given) or not type_of(given).is_array or (items := constant_of(given)) is None:
+    while isinstance(given, Cast):
+        [given] = given.operands
+    if not isinstance(given, Constant) or not given.type.is_array or (items := given.value) is None:
         return None
-    number = parameter_of(given)
-    if number is None or move_to_table(number, items, type_of(given)) is None:
+    number = given.parameter
+    if number is None or move_to_table(number, items, given.type) is None:
         return _render_in_items(operand, items, is_negated=is_negated) if given is array else None
-    value, item = _comparable(operand, engine_text("v", type_of(array).element or type_of(operand)))
+    value, item = _comparable(operand, engine_text("v", array.type.element or operand.type))
     return f"({value} {'NOT IN' if is_negated else 'IN'} (SELECT {item} FROM (SELECT unnest({_render_items(array)}) AS v)))"
 
 
-def _render_in_items(operand: exp.Expr, items: Any, *, is_negated: bool) -> str:
+def _render_in_items(operand: Scalar, items: Any, *, is_negated: bool) -> str:
     """Print whether a value is among the items of a constant array."""
     if not items:
         return "TRUE" if is_negated else "FALSE"
-    text = _render_in(exp.In(this=operand, expressions=[constant(item, type_of(operand)) for item in items]))
+    text = _render_in(in_list(operand, [constant(item, operand.type) for item in items]))
     return f"(NOT {text})" if is_negated else text
 
 
-def _render_case(node: exp.Expr) -> str:
-    branches = " ".join(f"WHEN {_render_condition(when)} THEN {render(value)}" for when, value in branches_of(node))
-    return f"(CASE {branches} ELSE {render(else_of(node))} END)"
+def _render_case(node: Case) -> str:
+    branches = " ".join(f"WHEN {_render_condition(when)} THEN {render(value)}" for when, value in node.branches)
+    return f"(CASE {branches} ELSE {render(node.default)} END)"
 
 
-def _render_cast(node: exp.Expr) -> str:
-    explicit = IS_EXPLICIT_CAST.is_on(node)
-    return engine_cast(render(node.this), type_of(node.this), type_of(node), explicit=explicit, is_flat=is_flat(node.this))
+def _render_cast(node: Cast) -> str:
+    [operand] = node.operands
+    return engine_cast(render(operand), operand.type, node.type, explicit=node.is_explicit, is_flat=is_flat(operand))
 
 
-_RENDERERS: dict[type[exp.Expr], Callable[[Any], str]] = {
-    **dict.fromkeys((exp.Column, CellValue, EngineText), lambda node: node.name),
-    exp.Parameter: _render_parameter,
-    exp.And: lambda node: engine_connector(node, render),
-    exp.Or: lambda node: engine_connector(node, render),
-    exp.Not: lambda node: f"(NOT {render(node.this)})",
-    **dict.fromkeys(COMPARISONS, _render_comparison),
-    exp.Is: lambda node: f"({render(node.this)} IS NULL)",
-    exp.In: _render_in,
-    exp.Case: _render_case,
-    exp.Coalesce: lambda node: engine_coalesce(node, render),
-    exp.Cast: _render_cast,
-    exp.Filter: _render_filter,
-    exp.Window: _render_window,
+_RENDERERS: dict[type[Scalar], Callable[[Any], str]] = {
+    Constant: _render_constant,
+    **dict.fromkeys((ColumnRef, CellValue), lambda node: node.name),
+    EngineText: lambda node: node.text,
+    Call: _render_call,
+    Parameter: _render_parameter,
+    And: lambda node: engine_connector(node, render),
+    Or: lambda node: engine_connector(node, render),
+    Not: lambda node: f"(NOT {render(node.operands[0])})",
+    Comparison: _render_comparison,
+    IsNull: lambda node: f"({render(node.operands[0])} IS NULL)",
+    InList: _render_in,
+    Case: _render_case,
+    Coalesce: lambda node: engine_coalesce(node, render),
+    Cast: _render_cast,
+    AggregateCall: _render_aggregate,
     SubQuery: _render_sub_query,
     Quantified: _render_quantified,
-    exp.TryCast: lambda node: f"(TRY_CAST({render(node.this)} AS TEXT))",
+    EngineSpelling: lambda node: f"(TRY_CAST({render(node.operands[0])} AS TEXT))",
 }

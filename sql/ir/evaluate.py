@@ -14,40 +14,46 @@ import operator
 from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import (
-    TESTED,
-    CellValue,
-    ChosenParameter,
-    EngineText,
-    arguments_of,
-    branches_of,
-    call_of,
-    constant_of,
-    domain_test,
-    else_of,
-    has_value,
-    overload_of,
-    results_of,
-    type_of,
-)
-from dsdb.sql.bind.facts import COMPUTE, IS_EXPLICIT_CAST, PARAMETER
-from dsdb.sql.bind.relational import SubQuery
-from dsdb.sql.bind.rewriting import is_volatile
-from dsdb.sql.bind.scalars.inlining import Evaluator, column, constant, parameter, row_maker, strict_one, strict_two
-from dsdb.sql.bind.volatile_values import with_draws_as_columns
-from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.sql.functions.domains import TESTED_ITEMS
-from dsdb.sql.parse.trees import find_all, walk
+from dsdb.sql.ir.evaluators import Evaluator, column, constant, parameter, row_maker, strict_one, strict_two
+from dsdb.sql.ir.properties import is_volatile
+from dsdb.sql.ir.relational import SubQuery, own_nodes
+from dsdb.sql.ir.rewriting import find_nodes, with_draws_as_columns
+from dsdb.sql.ir.scalars import (
+    TESTED,
+    AggregateCall,
+    And,
+    Call,
+    Case,
+    Cast,
+    CellValue,
+    ChosenParameter,
+    Coalesce,
+    ColumnRef,
+    Comparator,
+    Comparison,
+    Constant,
+    EngineText,
+    InList,
+    IsNull,
+    Not,
+    Or,
+    Parameter,
+    Scalar,
+    call_of,
+    comparator_of,
+    constant_of,
+    flattened,
+)
 from dsdb.storage.datum import Datum
 
 LOOKED_UP_BRANCHES_MIN = 8
 """A CASE with fewer branches tests one after another."""
 
 
-def compile_scalar(bound: exp.Expr, columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], Datum]:
+def compile_scalar(bound: Scalar, columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], Datum]:
     """Compile a bound expression to a function of (row, parameters).
 
     columns: the position of each engine name in the row.  The parameters are the client's values, then those of STATEMENT_VALUES.
@@ -62,53 +68,43 @@ def compile_scalar(bound: exp.Expr, columns: Mapping[str, int]) -> Callable[[Seq
     return lambda row, parameters: evaluate((*row, *drawn(row, parameters)), parameters)
 
 
-def compile_row(scalars: Sequence[exp.Expr], columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], tuple[Datum, ...]]:
+def compile_row(scalars: Sequence[Scalar], columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], tuple[Datum, ...]]:
     """Do the same as `compile_scalar` for several expressions.  The function returns their values."""
     return row_maker([compile_scalar(bound, columns) for bound in scalars])
 
 
-def is_evaluable(bound: exp.Expr) -> bool:
+def is_evaluable(bound: Scalar) -> bool:
     """Return whether `compile_scalar` can compile an expression."""
-    for node in walk(bound):
-        if isinstance(node, SubQuery | exp.Window | exp.Filter) and not has_value(node):
+    for node in own_nodes(bound):
+        if isinstance(node, SubQuery | AggregateCall):
             return False
-        key = call_of(node)
-        if (
-            key is not None
-            and not COMPUTE.is_on(node)
-            and (OVERLOADS[key].kind is not FunctionKind.SCALAR or OVERLOADS[key].evaluate is None)
-        ):
+        if isinstance(node, Call) and node.compute is None and (node.overload.kind is FunctionKind.SET or node.overload.evaluate is None):
             return False
     return True
 
 
-def is_fixed(bound: exp.Expr) -> bool:
+def is_fixed(bound: Scalar) -> bool:
     """Return whether an expression can be evaluated once for all rows: it has no column, and no call such as random()."""
     return is_evaluable(bound) and not any(
-        isinstance(node, exp.Column | CellValue | EngineText) or is_volatile(node) for node in walk(bound)
+        isinstance(node, ColumnRef | CellValue | EngineText) or is_volatile(node) for node in own_nodes(bound)
     )
 
 
-def _compile(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    if has_value(node):
-        return constant(constant_of(node))
-    if call_of(node) is not None:
-        return _compile_call(node, columns)
+def _compile(node: Scalar, columns: Mapping[str, int]) -> Evaluator:
     return _COMPILERS[type(node)](node, columns)
 
 
-def _compile_call(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    if (test := domain_test(node)) is not None:
-        return _compile_tested(node, test, columns)
-    overload = overload_of(node)
-    arguments = arguments_of(node)
-    if (compute := COMPUTE.get(node)) is not None:
+def _compile_call(node: Call, columns: Mapping[str, int]) -> Evaluator:
+    if node.domain_test is not None:
+        return _compile_tested(node, node.domain_test, columns)
+    overload, arguments = node.overload, node.operands
+    if (compute := node.compute) is not None:
         given = row_maker([_compile(argument, columns) for argument in arguments])
         return lambda row, parameters: compute(given(row, parameters), parameters)
     assert overload.evaluate is not None, overload.key
     function: Callable[..., Any] = overload.evaluate
     if overload.typed:
-        function = function([type_of(argument) for argument in arguments], type_of(node))
+        function = function([argument.type for argument in arguments], node.type)
     evaluators = [_compile(argument, columns) for argument in arguments]
     if overload.strict and len(evaluators) == 1:
         return strict_one(function, evaluators[0])
@@ -125,9 +121,9 @@ def _compile_call(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return strict
 
 
-def _compile_tested(node: exp.Expr, test: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
+def _compile_tested(node: Scalar, test: Scalar, columns: Mapping[str, int]) -> Evaluator:
     """Compile the check of a domain's value, or of an array's items."""
-    value, _, *passed = node.expressions
+    value, _, *passed = node.operands
     row_of = row_maker([_compile(each, columns) for each in (value, *passed)])
     holds = _compile(test, {f"{TESTED}{at or ''}": at for at in range(1 + len(passed))})
 
@@ -143,9 +139,9 @@ def _compile_tested(node: exp.Expr, test: exp.Expr, columns: Mapping[str, int]) 
     return of_items if call_of(node) == TESTED_ITEMS else of_value
 
 
-def _compile_connector(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    decisive = isinstance(node, exp.Or)
-    operands = [_compile(operand, columns) for operand in node.flatten()]
+def _compile_connector(node: And | Or, columns: Mapping[str, int]) -> Evaluator:
+    decisive = isinstance(node, Or)
+    operands = [_compile(operand, columns) for operand in flattened(node, type(node))]
 
     def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
         result: bool | None = not decisive
@@ -160,41 +156,37 @@ def _compile_connector(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return evaluate
 
 
-def _compile_not(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    return strict_one(operator.not_, _compile(node.this, columns))
+def _compile_not(node: Scalar, columns: Mapping[str, int]) -> Evaluator:
+    return strict_one(operator.not_, _compile(node.operands[0], columns))
 
 
-_OPERATORS: dict[type[exp.Expr], Callable[[Any, Any], bool]] = {
-    exp.EQ: operator.eq,
-    exp.NEQ: operator.ne,
-    exp.LT: operator.lt,
-    exp.LTE: operator.le,
-    exp.GT: operator.gt,
-    exp.GTE: operator.ge,
+_OPERATORS: dict[Comparator, Callable[[Any, Any], bool]] = {
+    Comparator.EQ: operator.eq,
+    Comparator.NE: operator.ne,
+    Comparator.LT: operator.lt,
+    Comparator.LE: operator.le,
+    Comparator.GT: operator.gt,
+    Comparator.GE: operator.ge,
 }
 
 
-def _keyed(node: exp.Expr, columns: Mapping[str, int], key: Callable[[Any], Any] | None) -> Evaluator:
+def _keyed(node: Scalar, columns: Mapping[str, int], key: Callable[[Any], Any] | None) -> Evaluator:
     evaluate = _compile(node, columns)
     return evaluate if key is None else strict_one(key, evaluate)
 
 
-def pair_key(left: exp.Expr, right: exp.Expr) -> Callable[[Any], Any] | None:
+def pair_key(left: Scalar, right: Scalar) -> Callable[[Any], Any] | None:
     """Return the key by which two operands are compared; None if their values compare as they are."""
-    return comparison_key(type_of(left)) or comparison_key(type_of(right))
+    return comparison_key(left.type) or comparison_key(right.type)
 
 
-def _compile_comparison(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    left, right = arguments_of(node)
-    key = pair_key(left, right)
-    return strict_two(_OPERATORS[type(node)], _keyed(left, columns, key), _keyed(right, columns, key))
-
-
-def _compile_null_safe(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    left, right = arguments_of(node)
+def _compile_comparison(node: Comparison, columns: Mapping[str, int]) -> Evaluator:
+    left, right = node.operands
     key = pair_key(left, right)
     one, other = _keyed(left, columns, key), _keyed(right, columns, key)
-    equal = isinstance(node, exp.NullSafeEQ)
+    if node.operator in _OPERATORS:
+        return strict_two(_OPERATORS[node.operator], one, other)
+    equal = node.operator is Comparator.NOT_DISTINCT
 
     def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> bool:
         first, second = one(row, parameters), other(row, parameters)
@@ -204,18 +196,19 @@ def _compile_null_safe(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return evaluate
 
 
-def _compile_is_null(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    operand = _compile(node.this, columns)
+def _compile_is_null(node: Scalar, columns: Mapping[str, int]) -> Evaluator:
+    operand = _compile(node.operands[0], columns)
     return lambda row, parameters: operand(row, parameters) is None
 
 
-def _compile_in(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    key = comparison_key(type_of(node.this))
-    for item in node.expressions:
-        key = key or comparison_key(type_of(item))
-    operand = _keyed(node.this, columns, key)
-    if all(has_value(item) for item in node.expressions):
-        values = [constant_of(item) for item in node.expressions]
+def _compile_in(node: Scalar, columns: Mapping[str, int]) -> Evaluator:
+    tested, *listed = node.operands
+    key = comparison_key(tested.type)
+    for item in listed:
+        key = key or comparison_key(item.type)
+    operand = _keyed(tested, columns, key)
+    if all(isinstance(item, Constant) for item in listed):
+        values = [constant_of(item) for item in listed]
         known = frozenset(value if key is None else key(value) for value in values if value is not None)
         missing = None if None in values else False
 
@@ -224,8 +217,8 @@ def _compile_in(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
             return None if value is None else True if value in known else missing
 
         return in_constants
-    items = [_keyed(item, columns, key) for item in node.expressions]
-    if all(has_value(item) or isinstance(item, exp.Parameter) for item in node.expressions):
+    items = [_keyed(item, columns, key) for item in listed]
+    if all(isinstance(item, Constant | Parameter) for item in listed):
         found: tuple[Sequence[Any], Set[Any], bool | None] = ((), frozenset(), False)
 
         def in_parameters(row: Sequence[Any], parameters: Sequence[Any]) -> bool | None:
@@ -255,15 +248,15 @@ def _compile_in(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return evaluate
 
 
-def compile_branch_number(case: exp.Expr, columns: Mapping[str, int]) -> Evaluator | None:
+def compile_branch_number(case: Case, columns: Mapping[str, int]) -> Evaluator | None:
     """Compile the lookup of the branch that a CASE takes, or of their number for ELSE, if it compares one column with many values."""
-    conditions = [condition for condition, _ in branches_of(case)]
+    conditions = case.conditions
     if len(conditions) < LOOKED_UP_BRANCHES_MIN or not compares_one_column(case):
         return None
     first = conditions[0]
-    key = pair_key(first.this, first.expression)
-    operand, items = _keyed(first.this, columns, key), [_keyed(each.expression, columns, key) for each in conditions]
-    is_constant = all(has_value(each.expression) for each in conditions)
+    key = pair_key(*first.operands)
+    operand, items = _keyed(first.operands[0], columns, key), [_keyed(each.operands[1], columns, key) for each in conditions]
+    is_constant = all(isinstance(each.operands[1], Constant) for each in conditions)
     found: tuple[Sequence[Any] | None, Mapping[Any, int]] = (None, {})
 
     def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> int:
@@ -278,35 +271,34 @@ def compile_branch_number(case: exp.Expr, columns: Mapping[str, int]) -> Evaluat
     return evaluate
 
 
-def most_looked_up_branches(scalar: exp.Expr) -> int:
+def most_looked_up_branches(scalar: Scalar) -> int:
     """Return the most branches that a CASE in a scalar has which compares one column with values; 0 without such a CASE."""
-    return max([len(branches_of(case)) for case in find_all(scalar, exp.Case) if compares_one_column(case)], default=0)
+    return max([len(case.conditions) for case in find_nodes(scalar, Case) if compares_one_column(case)], default=0)
 
 
-def compares_one_column(case: exp.Expr) -> bool:
+def compares_one_column(case: Case) -> bool:
     """Return whether all conditions of a CASE test one column for equality with a constant or a parameter."""
-    branches = branches_of(case)
-    return all(_compares_alike(condition, branches[0][0]) for condition, _ in branches)
+    return all(_compares_alike(condition, case.operands[0]) for condition in case.conditions)
 
 
-def _compares_alike(condition: exp.Expr, first: exp.Expr) -> bool:
+def _compares_alike(condition: Scalar, first: Scalar) -> bool:
     """Return whether two conditions test the same column, as the same type, for equality with a constant or a parameter."""
-    if not isinstance(condition, exp.EQ) or not (has_value(condition.expression) or isinstance(condition.expression, exp.Parameter)):
+    if comparator_of(condition) is not Comparator.EQ or not isinstance(condition.operands[1], Constant | Parameter):
         return False
-    one, other = condition.this, first.this
-    if pair_key(one, condition.expression) is not pair_key(other, first.expression):
+    tested = condition.operands[0]
+    if pair_key(*condition.operands) is not pair_key(*first.operands) or tested != first.operands[0]:
         return False
-    while isinstance(one, exp.Cast) and isinstance(other, exp.Cast) and type_of(one) == type_of(other):
-        one, other = one.this, other.this
-    return isinstance(one, exp.Column | CellValue) and (type(one), one.name, type_of(one)) == (type(other), other.name, type_of(other))
+    while isinstance(tested, Cast):
+        [tested] = tested.operands
+    return isinstance(tested, ColumnRef | CellValue)
 
 
-def _compile_case(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
+def _compile_case(node: Case, columns: Mapping[str, int]) -> Evaluator:
     if (number_of := compile_branch_number(node, columns)) is not None:
-        values = [_compile(value, columns) for value in results_of(node)]
+        values = [_compile(value, columns) for value in node.results]
         return lambda row, parameters: values[number_of(row, parameters)](row, parameters)
-    branches = [(_compile(when, columns), _compile(value, columns)) for when, value in branches_of(node)]
-    default = _compile(else_of(node), columns)
+    branches = [(_compile(when, columns), _compile(value, columns)) for when, value in node.branches]
+    default = _compile(node.default, columns)
 
     def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
         for condition, value in branches:
@@ -317,8 +309,8 @@ def _compile_case(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return evaluate
 
 
-def _compile_coalesce(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    operands = [_compile(operand, columns) for operand in arguments_of(node)]
+def _compile_coalesce(node: Scalar, columns: Mapping[str, int]) -> Evaluator:
+    operands = [_compile(operand, columns) for operand in node.operands]
 
     def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
         for operand in operands:
@@ -330,31 +322,31 @@ def _compile_coalesce(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return evaluate
 
 
-def _compile_cast(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    operand = _compile(node.this, columns)
-    function = cast_function(type_of(node.this), type_of(node), explicit=IS_EXPLICIT_CAST.is_on(node))
+def _compile_cast(node: Cast, columns: Mapping[str, int]) -> Evaluator:
+    operand = _compile(node.operands[0], columns)
+    function = cast_function(node.operands[0].type, node.type, explicit=node.is_explicit)
     return operand if function is None else strict_one(function, operand)
 
 
 def _compile_chosen_parameter(node: ChosenParameter, columns: Mapping[str, int]) -> Evaluator:
-    number_of = _compile(node.number, columns)
+    number_of = _compile(node.operands[0], columns)
     return lambda row, parameters: parameters[number_of(row, parameters) - 1]
 
 
-_COMPILERS: dict[type[exp.Expr], Callable[[Any, Mapping[str, int]], Evaluator]] = {
-    exp.Column: lambda node, columns: column(columns[node.name]),
-    exp.Parameter: lambda node, _: parameter(PARAMETER.of(node) - 1),
+_COMPILERS: dict[type[Scalar], Callable[[Any, Mapping[str, int]], Evaluator]] = {
+    Constant: lambda node, _: constant(node.value),
+    ColumnRef: lambda node, columns: column(columns[node.name]),
+    Parameter: lambda node, _: parameter(node.number - 1),
     CellValue: lambda node, columns: column(columns[node.name]),
     ChosenParameter: _compile_chosen_parameter,
-    exp.And: _compile_connector,
-    exp.Or: _compile_connector,
-    exp.Not: _compile_not,
-    **dict.fromkeys(_OPERATORS, _compile_comparison),
-    exp.NullSafeEQ: _compile_null_safe,
-    exp.NullSafeNEQ: _compile_null_safe,
-    exp.Is: _compile_is_null,
-    exp.In: _compile_in,
-    exp.Case: _compile_case,
-    exp.Coalesce: _compile_coalesce,
-    exp.Cast: _compile_cast,
+    And: _compile_connector,
+    Or: _compile_connector,
+    Not: _compile_not,
+    Comparison: _compile_comparison,
+    Call: _compile_call,
+    IsNull: _compile_is_null,
+    InList: _compile_in,
+    Case: _compile_case,
+    Coalesce: _compile_coalesce,
+    Cast: _compile_cast,
 }

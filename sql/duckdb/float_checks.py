@@ -2,8 +2,7 @@
 
 import math
 
-from dsdb.sql.bind.bound import Render, Scalar, arguments_of, call_of, constant_of, is_constant, overload_of, type_of
-from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.ir.scalars import Call, Render, Scalar, constant_of, is_constant
 from dsdb.storage.datum import Datum
 
 _OVERFLOWING = frozenset({"+", "-", "*", "/", "exp", "degrees", "power", "pow", "^"})
@@ -15,8 +14,7 @@ nested checks would grow exponentially."""
 
 def may_overflow(node: Scalar) -> bool:
     """Tell whether a node is float arithmetic that needs a check."""
-    key = call_of(node)
-    return key is not None and OVERLOADS[key].name in _OVERFLOWING and type_of(node).is_float and not is_constant(node)
+    return isinstance(node, Call) and node.name in _OVERFLOWING and node.type.is_float
 
 
 def engine_checked(node: Scalar, render: Render) -> str:
@@ -34,12 +32,12 @@ def engine_checked(node: Scalar, render: Render) -> str:
 
 def _render_unchecked(node: Scalar, operands: dict[str, None], render: Render) -> str:
     """Print float arithmetic without a check.  Add the operands that are not arithmetic themselves to `operands`."""
-    if not may_overflow(node):
+    if not isinstance(node, Call) or not may_overflow(node):
         text = render(node)
         if not is_constant(node) or not _is_finite(constant_of(node)):
             operands[text] = None
         return text
-    overload, arguments = overload_of(node), arguments_of(node)
+    overload, arguments = node.overload, node.operands
     assert isinstance(overload.engine, str), overload
     printed = []
     for position, argument in enumerate(arguments):

@@ -13,8 +13,8 @@ from contextvars import ContextVar
 
 import pyarrow as pa
 
-from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.duckdb.casts import engine_type
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import Array, ShapedArray
 from dsdb.storage.datum import Datum
