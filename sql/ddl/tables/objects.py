@@ -95,7 +95,7 @@ class Table(RelationObject[TableDescriptor]):
         yield from super().unlisted_dependents(objects)
         above = {each.table_id for each in self.place.catalog.ancestors(self.object_id)} if self.desc.referenced_by else ()
         for each in objects if above else ():
-            if isinstance(key := getattr(each, "held", None), ForeignKeyDescriptor) and key.parent_id in above:
+            if isinstance(each, ForeignKey) and each.desc.parent_id in above:
                 yield each
 
     def column_id(self, name: str) -> int | None:
