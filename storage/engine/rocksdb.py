@@ -36,7 +36,7 @@ if sys.platform != "win32":
 from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
-from dsdb.storage.engine.rocksdb_errors import classify
+from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
 from dsdb.storage.engine.rocksdb_options import FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
 from dsdb.storage.engine.rocksdb_state import State
@@ -355,7 +355,7 @@ class RocksEngine:
             self._synced.flush_drive()
         except Exception as error:  # rocksdict raises bare Exception
             # After a failed sync the content of the disk is unknown, whatever the reason was.
-            raise (DamagedFileError if str(error).startswith("Corruption") else DiskError)(str(error)) from None
+            raise classify((DamagedFileError if str(error).startswith("Corruption") else DiskError)(str(error))) from None
         self._synced.write(sequence)
 
     def flush(self) -> None:
@@ -425,6 +425,7 @@ class RocksEngine:
         for snapshot in list(self._snapshots):
             snapshot.release()
         self._scans.close()
+        clear_error_frames()
         # Clear the dict in place, because states share it: a scan that starts now must not find a family.
         self._families.clear()
         self._handles.clear()

@@ -1,4 +1,9 @@
-"""Translates the exceptions of rocksdict."""
+"""Translates the exceptions of rocksdict, and keeps their tracebacks from holding a closed database open."""
+
+import contextlib
+import threading
+import traceback
+import weakref
 
 import rocksdict
 
@@ -13,12 +18,37 @@ from dsdb.storage.errors import (
     WriteStallError,
 )
 
+_errors: weakref.WeakSet[StorageError] = weakref.WeakSet()
+"""The errors from `classify` that still exist."""
+_errors_lock = threading.Lock()
+
+
+def clear_error_frames() -> None:
+    """Drop the engine's local variables from the tracebacks of its errors.
+
+    They include iterators and column families.  Each of these keeps its database open, and its directory locked, after `Rdict.close`.
+    """
+    with _errors_lock:
+        errors = [*_errors]
+    for error in (*errors, *(error.__context__ for error in errors)):
+        for frame, _ in traceback.walk_tb(error and error.__traceback__):
+            if frame.f_globals.get("__package__") == __package__:
+                with contextlib.suppress(RuntimeError):  # the frame is still running
+                    frame.clear()
+
 
 def classify(error: Exception) -> StorageError:
     """Return the StorageError for an exception of rocksdict, which only the text of RocksDB's status tells apart.
 
     Raises the exception itself if it is not an error of RocksDB but of the caller, such as a key that is not bytes.
     """
+    found = error if isinstance(error, StorageError) else _translated(error)
+    with _errors_lock:
+        _errors.add(found)
+    return found
+
+
+def _translated(error: Exception) -> StorageError:
     text = str(error)
     if isinstance(error, rocksdict.DbClosedError):
         return StorageError(text)

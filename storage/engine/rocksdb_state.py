@@ -32,7 +32,6 @@ from dsdb.storage.engine.rocksdb_reads import (
     seek_onwards,
     values_at,
 )
-from dsdb.storage.errors import StorageError
 
 _DELTA, _INDEX = Family.DELTA, Family.INDEX
 
@@ -231,8 +230,6 @@ class State:
                 yield from live.chunks()
             else:
                 yield from self._scan_frozen(family, start, end, reverse, chunk_rows)
-        except StorageError:
-            raise
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
 

@@ -143,8 +143,8 @@ def test_a_scan_over_a_corrupt_block_raises(corrupt: RocksEngine, reverse: bool,
     assert 0 < rows < 20_000
 
 
-def test_every_kind_of_read_of_a_corrupt_block_raises(corrupt: RocksEngine) -> None:
-    """Reads of other blocks still work."""
+def test_every_kind_of_read_of_a_corrupt_block_raises(corrupt: RocksEngine, directory: Path) -> None:
+    """Reads of other blocks still work, and errors that somebody keeps do not keep the directory locked."""
     wrong = []
     for number in range(20_000):
         key = key_of(number)
@@ -155,6 +155,7 @@ def test_every_kind_of_read_of_a_corrupt_block_raises(corrupt: RocksEngine) -> N
     assert wrong == []
     broken = next(number for number in range(9_000, 11_000) if is_corrupt(corrupt, number))
     key, after = key_of(broken), key_of(broken + 1)
+    errors = []
     for read in (
         lambda: corrupt.get(Family.DELTA, key),
         lambda: corrupt.multi_get(Family.DELTA, [key_of(1), key]),
@@ -165,9 +166,12 @@ def test_every_kind_of_read_of_a_corrupt_block_raises(corrupt: RocksEngine) -> N
         lambda: corrupt.snapshot().get(Family.DELTA, key),
         lambda: corrupt.snapshot().multi_get(Family.DELTA, [key]),
     ):
-        with pytest.raises(CorruptionError):
+        with pytest.raises(CorruptionError) as caught:
             read()
+        errors.append(caught.value)
     assert corrupt.get(Family.DELTA, key_of(1)) is not None
+    corrupt.close()
+    RocksEngine.open(directory, create=False).close()
 
 
 def is_corrupt(engine: RocksEngine, number: int) -> bool:
