@@ -36,7 +36,7 @@ from dsdb.backup.row_source import RowSource
 from dsdb.backup.threads import in_thread
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database
-from dsdb.sql.bind.definitions.showing.constraint_text import relation_name
+from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor

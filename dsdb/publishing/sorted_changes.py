@@ -18,7 +18,7 @@ from typing import IO, Self, TypeAlias
 
 import msgspec
 
-from dsdb.sql.errors.files import temporary_file_error
+from dsdb.sql.resources.temporary_files import temporary_file_error
 
 RUN_BYTES = 16 << 20
 """Memory of the changes that are sorted at once, which takes some ten milliseconds."""

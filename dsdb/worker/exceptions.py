@@ -2,7 +2,7 @@
 
 import types
 
-from dsdb.sql.errors.conditions import CONDITION_NAMES
+from dsdb.sql.condition_names import CONDITION_NAMES
 from dsdb.sql.python.messages import Failure
 
 ATTRIBUTES = {

@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from dsdb.sql.errors.conditions import is_sqlstate
+from dsdb.sql.condition_names import is_sqlstate
 from dsdb.sql.python import messages
 from dsdb.sql.python.messages import Execute, Log, MoreRows, Prepare, Shape, Table
 from dsdb.sql.text.names import quoted_name

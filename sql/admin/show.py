@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database, find_table, find_table_or_view
-from dsdb.sql.bind.definitions.showing.constraint_text import constraints_of
-from dsdb.sql.bind.definitions.showing.display import display_for_dumps
+from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of
+from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor

@@ -18,10 +18,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from dsdb.sql.bind.context.session import current_database
+from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of, relation_name
+from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.domains import later_domain_texts
 from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
-from dsdb.sql.bind.definitions.showing.constraint_text import constraints_of, relation_name
-from dsdb.sql.bind.definitions.showing.display import display_for_dumps
 from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.code.domains import DomainDescriptor

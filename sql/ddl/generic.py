@@ -11,7 +11,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import names_of
-from dsdb.sql.bind.writes.simple_views import check_options
+from dsdb.sql.bind.writes.updatable_views import check_options
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER

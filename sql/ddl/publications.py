@@ -13,8 +13,8 @@ from typing import Self
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.publications import listed_table, row_filter, with_options
-from dsdb.sql.bind.definitions.showing.display import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.publications import ListedSchema, ListedTable, PublicationDescriptor
@@ -24,16 +24,7 @@ from dsdb.sql.catalog.published_tables import why_unpublishable
 from dsdb.sql.catalog.rights import Access, denied
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
-from dsdb.sql.ddl.core.objects import (
-    AUTOMATIC,
-    NORMAL,
-    Address,
-    CatalogObject,
-    Dependency,
-    MemberObject,
-    Place,
-    place_of,
-)
+from dsdb.sql.ddl.core.objects import AUTOMATIC, NORMAL, Address, CatalogObject, Dependency, MemberObject, Place, place_of
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.objects import Table
 from dsdb.sql.errors import (

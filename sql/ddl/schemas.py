@@ -9,7 +9,7 @@ from typing import Any, Self
 import msgspec
 
 from dsdb.sql.bind.context.session import names_of
-from dsdb.sql.bind.definitions.named_types import migrate_types
+from dsdb.sql.bind.definitions.enum_migration import migrate_types
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor
 from dsdb.sql.catalog.grants.chains import with_new_owner

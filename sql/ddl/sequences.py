@@ -15,8 +15,8 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database, names_of
 from dsdb.sql.bind.definitions.default_names import free_sequence_name
+from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
 from dsdb.sql.bind.definitions.sequences import check_within, new_sequence, options_text, with_options
-from dsdb.sql.bind.definitions.showing.constraint_text import relation_name
 from dsdb.sql.bind.definitions.tables import TableDefinition, checked_parts
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor

@@ -16,7 +16,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.tables import checked_parts, table_for_rows
 from dsdb.sql.bind.definitions.views import ViewDefinition, read_view
-from dsdb.sql.bind.writes.simple_views import check_options
+from dsdb.sql.bind.writes.updatable_views import check_options
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor

@@ -5,7 +5,7 @@
     any other integer            (0,2⁶⁴ + that integer)
     all others                   (0,1 and three digits for each byte of the list of their texts)
 
-All rows are in block 0, but most have offsets beyond PostgreSQL's largest.  `dsdb.sql.bind.scalars.block_ranges` sees to it that a tool
+All rows are in block 0, but most have offsets beyond PostgreSQL's largest.  `dsdb.sql.bind.scalars.system_columns` sees to it that a tool
 which reads a table by ranges of blocks misses none.
 """
 

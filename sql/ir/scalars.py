@@ -198,7 +198,7 @@ class Parameter(Scalar, frozen=True, eq=False):
 
 
 class CellValue(Scalar, frozen=True, eq=False):
-    """A column of the table that has the literals of a long VALUES (`dsdb.sql.bind.queries.cell_shapes`), by its engine name."""
+    """A column of the table that has the literals of a long VALUES (`dsdb.sql.bind.queries.long_values`), by its engine name."""
 
     name: str
 

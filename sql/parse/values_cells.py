@@ -8,7 +8,7 @@ Invariants:
 - A VALUES has cells only if they mean the same one by one: no cell expands a star, and no `?` needs its number.
 - Only queries and writes have cells, and no tree with cells is stored or printed.
 
-Not here: parsing and binding one cell of each shape (`dsdb.sql.bind.queries.cell_shapes`).
+Not here: parsing and binding one cell of each shape (`dsdb.sql.bind.queries.long_values`).
 """
 
 import re

@@ -12,7 +12,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 
 from dsdb.sql.bind.context.session import Session, current_database, names_of
-from dsdb.sql.bind.definitions.showing.display import Display
+from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor

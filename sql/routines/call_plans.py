@@ -4,7 +4,7 @@ Not here: the transactions of a procedure that commits (`procedure_run`).
 """
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.statements.procedure_call import ProcedureCall
+from dsdb.sql.bind.statements.bound_statement import ProcedureCall
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.operators.expressions import compile_awaited

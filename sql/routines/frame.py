@@ -13,8 +13,8 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.nested import NestedStatement, assignment_to
 from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionTerminationError, SerializationError, SqlError
-from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
 from dsdb.sql.routines.catalog_release import leave_catalog

@@ -23,7 +23,7 @@ from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 
 import trio
 
-from dsdb.sql.bind.context import computed_calls
+from dsdb.sql.bind.context import synchronous_calls as computed_calls
 from dsdb.sql.bind.context.effects import (
     ROW_STATEMENTS,
     check_reads_only,

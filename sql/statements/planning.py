@@ -28,10 +28,17 @@ from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTab
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
-from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
-from dsdb.sql.bind.statements.procedure_call import ProcedureCall
+from dsdb.sql.bind.statements.bound_statement import (
+    BoundStatement,
+    Declare,
+    Explain,
+    Prepare,
+    PreparedStatement,
+    ProcedureCall,
+    bind_statement,
+)
+from dsdb.sql.bind.statements.lock_modes import table_modes
 from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
-from dsdb.sql.bind.statements.table_modes import table_modes
 from dsdb.sql.bind.statements.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog

@@ -16,7 +16,7 @@ import dsdb
 from dsdb.cli.processes import NodeProcess
 from dsdb.driver.connection import Connection
 from dsdb.files.locations import Location
-from dsdb.sql.errors.files import temporary_file_error
+from dsdb.sql.resources.temporary_files import temporary_file_error
 
 needs_full_device = pytest.mark.skipif(not os.path.exists("/dev/full"), reason="this system has no full device")
 

@@ -16,9 +16,8 @@ from typing import NamedTuple
 
 import trio
 
-from dsdb.sql.bind.definitions.showing.display import display_for_dumps
-from dsdb.sql.bind.hidden_columns import show_hidden_columns
-from dsdb.sql.bind.queries.from_clause import hidden_name
+from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
+from dsdb.sql.bind.queries.from_clause import hidden_name, show_hidden_columns
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.errors import CannotConnectNowError, InsufficientPrivilegeError, SqlError

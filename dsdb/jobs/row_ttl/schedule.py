@@ -19,7 +19,7 @@ from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
-from dsdb.sql.bind.definitions.showing.constraint_text import relation_name
+from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.jobs.claims import Claim

@@ -28,7 +28,7 @@ import msgspec
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.postgres.frames import DROPPED, Fields, NotUtf8Error, decode_text, message
 from dsdb.sql.errors import SqlError
-from dsdb.sql.errors.notice import Notice
+from dsdb.sql.notice import Notice
 from dsdb.sql.ports.transaction_status import TransactionStatus
 
 VERSION_3 = 3

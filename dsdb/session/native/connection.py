@@ -60,7 +60,7 @@ from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
-from dsdb.sql.errors.notice import Notice as SqlNotice
+from dsdb.sql.notice import Notice as SqlNotice
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.resources.memory_budget import FREE_BYTES
 from dsdb.sql.resources.worker_thread import are_heavy, run_in_thread

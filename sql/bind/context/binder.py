@@ -12,8 +12,8 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.context.computed_calls import with_computed_calls
 from dsdb.sql.bind.context.session import Session, current_database, names_of
+from dsdb.sql.bind.context.synchronous_calls import with_computed_calls
 from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state

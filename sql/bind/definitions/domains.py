@@ -7,8 +7,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.definitions.default_names import default_name
+from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.bind.definitions.expressions import text_to_store
-from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.expression_printer import Level
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor

@@ -15,7 +15,7 @@ from functools import partial
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.named_types import bind_stored, replace_idle
+from dsdb.sql.bind.definitions.enum_migration import bind_stored, replace_idle
 from dsdb.sql.bind.definitions.standard_bodies import bind_stored_body, with_changed_body
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.queries.output_names import output_name

@@ -14,9 +14,9 @@ from sqlglot import exp
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import is_relation
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
+from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of, shown_indexes, type_name
+from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.sequences import options_text
-from dsdb.sql.bind.definitions.showing.constraint_text import constraints_of, shown_indexes, type_name
-from dsdb.sql.bind.definitions.showing.display import display_for_dumps
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.stored.object_names import resolve_types
 from dsdb.sql.catalog.catalog import Catalog

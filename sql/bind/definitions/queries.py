@@ -20,7 +20,7 @@ from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import parse_query
-from dsdb.sql.bind.stored.references import named_tables
+from dsdb.sql.bind.stored.reading import named_tables
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor

@@ -10,8 +10,8 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.expressions import stored_expression
-from dsdb.sql.bind.definitions.showing.display import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TTL_BATCH_ROWS, TTL_CRON, RowTtl, TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import OF_ROW_TTL, is_on, with_parameters, without_parameters

@@ -3,10 +3,10 @@
     f(a int) BEGIN ATOMIC UPDATE t SET b = a WHERE g(c); END
         ─▶  UPDATE public.t SET b = $1 WHERE pg_proc."58".g(t.c)          references: t = table 57 with columns 2 (b), 3 (c)
 
-Not here: reading it (`dsdb.sql.bind.stored.reading`), and showing it (`dsdb.sql.bind.definitions.showing.display`).
+Not here: reading it (`dsdb.sql.bind.stored.reading`), and showing it (`dsdb.sql.bind.definitions.deparse.display`).
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import msgspec
 from sqlglot import exp
@@ -25,11 +25,13 @@ from dsdb.sql.bind.scalars.routines.inlining import with_arguments
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import exact_text, parse_query
-from dsdb.sql.bind.stored.reading import body_statements, with_present_types
+from dsdb.sql.bind.stored.reading import body_statements, reference_of, with_present_types
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.bind.writes.statement import bind_writing
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.ir.rewriting import column_names
@@ -164,3 +166,44 @@ def _written_columns(tree: exp.Expr, state: QueryState) -> set[str]:
         columns = {name: table.column_by_id(number) for name, number in ids.items()}
         found.update(name for name, column in columns.items() if not column.hidden and (takes_all or column.name in names))
     return found
+
+
+# ---- ON CONFLICT ON CONSTRAINT ----
+
+
+NamedConstraint = tuple[int, str]
+"""The id of a table, and the name of its constraint."""
+
+
+def conflict_targets(routine: RoutineDescriptor) -> list[NamedConstraint]:
+    """Return the constraints that a body names, in its order."""
+    if not routine.is_standard_body or "ON CONSTRAINT" not in routine.body:
+        return []
+    trees = [each.tree for each in body_statements(routine.body, routine.references) if isinstance(each.tree, exp.Expr)]
+    found = []
+    for clause in _constraint_clauses(trees):
+        reference = reference_of(target_of(clause.parent or clause))
+        assert reference is not None, "a stored body has one for each table"
+        found.append((reference.table_id, clause.args["constraint"].name))
+    return found
+
+
+def _constraint_clauses(trees: Sequence[exp.Expr]) -> Iterator[exp.OnConflict]:
+    return (clause for tree in trees for clause in find_all(tree, exp.OnConflict) if clause.args.get("constraint"))
+
+
+def follow_constraint(table: TableDescriptor, old: str, new: str, editor: CatalogEditor) -> None:
+    """Give a constraint its new name in all bodies."""
+    for routine in editor.catalog.members(table.database_id):
+        if isinstance(routine, RoutineDescriptor) and (table.table_id, old) in conflict_targets(routine):
+            editor.put(_with_renamed_constraint(routine, (table.table_id, old), new))
+            editor.excused.add((routine.KIND, routine.routine_id))
+
+
+def _with_renamed_constraint(routine: RoutineDescriptor, target: NamedConstraint, new: str) -> RoutineDescriptor:
+    def rename(trees: list[exp.Expr]) -> None:
+        for clause, named in zip(list(_constraint_clauses(trees)), conflict_targets(routine)):
+            if named == target:
+                clause.set("constraint", identifier(new))
+
+    return with_changed_body(routine, rename)

@@ -1,17 +1,23 @@
-"""Reads the query of a new view: checks it, and finds its columns."""
+"""Binds the query of a view: checks it, and finds its columns and the primary keys that its GROUP BY depends on."""
+
+from contextlib import suppress
 
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.definitions.queries import stored_query
 from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.state import Environment
 from dsdb.sql.bind.queries.whole_query import check_reads, query_state
+from dsdb.sql.bind.stored.notes import noting
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.errors import DuplicateColumnError, SqlSyntaxError
+from dsdb.sql.errors import DuplicateColumnError, SqlError, SqlSyntaxError
 from dsdb.sql.parse.schema.views import CreateViewStatement
+from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.types.sql_type import stored_type
 
 
@@ -60,3 +66,26 @@ def read_view(statement: CreateViewStatement, binder: StatementBinder) -> ViewDe
         for number, (name, found) in enumerate(zip(names, stored.bound.columns), start=1)
     ]
     return ViewDefinition(columns=tuple(columns), query=stored.text, references=stored.references)
+
+
+_grouped_tables = SizedCache[frozenset[int]](bytes_max=16 << 20, entries_max=10_000)
+"""Cache for `tables_of_needed_keys`.  Binding a view takes milliseconds, and pg_dump asks ten times."""
+
+
+def tables_of_needed_keys(view: TableDescriptor, catalog: Catalog, session: Session) -> list[TableDescriptor]:
+    """Return the tables that a view names, and without whose primary keys its GROUP BY would be wrong."""
+    if view.query is None or "GROUP BY" not in view.query:
+        return []
+    read = [(catalog.table_by_id(each.table_id), dict(each.columns)) for each in view.references]
+    tables = [table for table, used in read if table is not None and all(part.column_id in used for part in table.primary.columns)]
+    if not tables:
+        return []
+    key = (view.query, view.references, *[table.primary.columns for table in tables])
+    ids = _grouped_tables.get(key)
+    if ids is None:
+        binder = StatementBinder(catalog, session, (), 0)
+        binder.context.access = None
+        with noting() as notes, suppress(SqlError):
+            binder.bind_view(view)
+        _grouped_tables.keep(key, ids := frozenset(notes.grouped_tables), 2 * len(view.query))
+    return [table for table in tables if table.table_id in ids]

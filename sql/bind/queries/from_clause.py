@@ -32,8 +32,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, note_since, sighting_of
-from dsdb.sql.bind.stored.reading import stored_tree
-from dsdb.sql.bind.stored.references import reference_of
+from dsdb.sql.bind.stored.reading import reference_of, stored_tree
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -230,6 +229,12 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
     filterable = () if is_given(table) else (source,)
     return FromItem(tree=source.item(), relations=(relation,), visible=relation.columns, filterable=filterable)
+
+
+def show_hidden_columns(tree: object) -> None:
+    """Let a background job's parsed statement name the hidden columns of its tables, under their `hidden_name`."""
+    for table in tree.find_all(exp.Table) if isinstance(tree, exp.Expr) else ():
+        SHOWS_HIDDEN.put(table)
 
 
 def hidden_name(column: ColumnDescriptor) -> str:

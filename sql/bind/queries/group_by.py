@@ -145,7 +145,7 @@ class Grouper:
         return key.representative or key.column
 
     def _for_each_set(self, aggregate: Scalar) -> Scalar:
-        """Give the direct arguments in an aggregate (`hypothetical_rows`) NULL for the keys that a grouping set lacks.
+        """Replace the keys that a grouping set lacks by NULL in the direct arguments of a hypothetical-set aggregate.
 
         An aggregate sees the keys of its rows, so each combination of missing keys gets a copy of it.
         """

@@ -17,20 +17,28 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.cell_query import bind_cells
-from dsdb.sql.bind.queries.cell_shapes import parsed_rows
+from dsdb.sql.bind.queries.long_values import bind_cells, parsed_rows
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
-from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_references, is_endless, references
+from dsdb.sql.bind.queries.recursion import (
+    check_clauses,
+    check_recursion,
+    clauses_of,
+    in_order_of_references,
+    is_endless,
+    passing_on,
+    references,
+    with_added_columns,
+)
 from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
-from dsdb.sql.bind.queries.search_and_cycle import check_clauses, clauses_of, passing_on, with_added_columns
+from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.bind.queries.select import bind_select
-from dsdb.sql.bind.queries.spelled_sets import spelled_set_operation
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, collation_of_type, common_collation, refuse_conflict
+from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
-from dsdb.sql.bind.scalars.overloads import canonical_value
+from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
 from dsdb.sql.bind.scalars.pattern_order import in_asked_order
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
@@ -55,13 +63,25 @@ from dsdb.sql.ir.relational import (
     filler,
 )
 from dsdb.sql.ir.rewriting import find_relations, with_columns
-from dsdb.sql.ir.scalars import Scalar, column, is_constant, type_of, with_sorted_values
+from dsdb.sql.ir.scalars import (
+    ColumnRef,
+    Comparator,
+    Over,
+    Scalar,
+    as_aggregate,
+    column,
+    conjunction,
+    constant,
+    is_constant,
+    type_of,
+    with_sorted_values,
+)
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.values_cells import CELLS
 from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.types.default_order import with_default_order
-from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.sql_type import INT, TEXT, UNKNOWN, SqlType, TypeName
 
 
 def bind_query(state: QueryState, node: exp.Expr, environment: Environment) -> BoundQuery:
@@ -375,3 +395,44 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     tree = Compound(SetOperator.UNION, start.tree, step.tree, is_distinct)
     recursion = Recursion(is_endless(query, name) and not node.args.get("cycle"), keyed_type)
     return BoundQuery(tree=tree, columns=tuple(map(_of_both, start.columns, step.columns))), recursion
+
+
+# ---- INTERSECT and EXCEPT by keys ----
+
+
+def spelled_set_operation(state: QueryState, node: exp.SetOperation, left: BoundQuery, right: BoundQuery) -> BoundQuery:
+    """Return INTERSECT or EXCEPT of two queries whose columns have the same types.
+
+    Equal values can have different spellings, such as 1.5 and 1.50.  The engine's set operations compare datums, but its windows compare
+    keys.  So windows number the equal rows on the left, and count those on the right:
+
+        SELECT a FROM (SELECT a, side, row_number() OVER (PARTITION BY a, side) AS place, sum(side) OVER (PARTITION BY a) AS others
+                       FROM (SELECT a, 0 AS side FROM left UNION ALL SELECT a, 1 FROM right))
+        WHERE side = 0 AND place <= others                                                              INTERSECT ALL
+
+    The result has the spellings of the left side.  A barrier keeps outer conditions, which may fail, from the rows that it removes.
+    """
+    ours, (*values, side) = _selected(state, [*left.values(), constant(0, INT)], left.tree)
+    theirs, _ = _selected(state, [*right.values(), constant(1, INT)], right.tree)
+    both = Compound(SetOperator.UNION, ours, theirs, is_distinct=False)
+    windows = [_over(make_call("row_number", [], None), [*values, side]), _over(make_call("sum", [side], None), values)]
+    numbered, (*values, side, place, others) = _selected(state, [*values, side, *windows], both)
+    is_kept = Comparator.LE if isinstance(node, exp.Intersect) else Comparator.GT
+    conditions = [compare(Comparator.EQ, side, constant(0, INT)), compare(is_kept, place, others)]
+    if node.args.get("distinct"):
+        conditions.append(compare(Comparator.EQ, place, constant(1, INT)))
+    tree, outputs = _selected(state, values, numbered)
+    pairs = zip(left.columns, outputs)
+    columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True, origin=None) for found, output in pairs]
+    return BoundQuery(tree=replace(tree, where=conjunction(conditions), limit=barrier()), columns=tuple(columns))
+
+
+def _selected(state: QueryState, values: Sequence[Scalar], source: Query) -> tuple[Select, list[ColumnRef]]:
+    """Return a SELECT of some values from a query, and the columns that refer to its outputs."""
+    names = [state.engine_name() for _ in values]
+    tree = Select(tuple(map(Output, names, values)), state.derived(source))
+    return tree, [column(name, value.type, nullable=True) for name, value in zip(names, values)]
+
+
+def _over(call: Scalar, partition: Sequence[Scalar]) -> Scalar:
+    return as_aggregate(call).with_over(Over(tuple(partition)))

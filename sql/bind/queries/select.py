@@ -9,7 +9,7 @@ Invariants:
 Not here: set operations, VALUES, WITH (`query`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
@@ -24,14 +24,20 @@ from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.row_locks import bind_locks, lock_words
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.queries.windows import inline_windows
 from dsdb.sql.bind.scalars.coerce import refuse_equality
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import equality_key, make_call
 from dsdb.sql.bind.scalars.pattern_order import has_other_order, in_asked_order
 from dsdb.sql.bind.scalars.records import without_stars
-from dsdb.sql.errors import AmbiguousColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
+from dsdb.sql.errors import (
+    AmbiguousColumnError,
+    FeatureNotSupportedError,
+    InvalidColumnReferenceError,
+    SqlSyntaxError,
+    UndefinedObjectError,
+    WindowingError,
+)
 from dsdb.sql.ir.properties import group_aggregates, has_set_calls, has_unseen_spellings, has_volatile, is_same, window_calls
 from dsdb.sql.ir.relational import GroupElement, GroupingKind, GroupingList, Item, Output, Select, SubQuery, filler, group_keys, own_nodes
 from dsdb.sql.ir.rewriting import column_names
@@ -50,7 +56,7 @@ from dsdb.sql.ir.scalars import (
     sorted_values,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import find
+from dsdb.sql.parse.trees import copy_of, find, find_all
 from dsdb.sql.rows.result_columns import Origin
 from dsdb.sql.types.sql_type import INT
 
@@ -400,3 +406,69 @@ def _sort_key(key: Scalar, items: Sequence[_Item]) -> Scalar:
         declared = item.column.declared and item.column.declared.with_collation(value.type.item_collation)
         item.bound, item.column = value, msgspec.structs.replace(item.column, type=value.type, declared=declared)
     return _output(item)
+
+
+# ---- The WINDOW clause ----
+
+
+_PARTS = ("partition_by", "order", "spec")
+
+
+def inline_windows(select: exp.Select, check: Callable[[exp.Expr], object]) -> exp.Select:
+    """Replace all references to named windows in a SELECT, in place.  check: binds an expression of an unused definition.
+
+    Raises: UndefinedObjectError, WindowingError.
+
+    `OVER w` gets the definition of w.  `OVER (w …)` and `WINDOW v AS (w …)` get it with further clauses.  Unused definitions are bound too,
+    so that their errors are reported.
+    """
+    defined: dict[str, exp.Window] = {}
+    for window in select.args.get("windows") or ():
+        if window.this.name in defined:
+            raise WindowingError(f'window "{window.this.name}" is already defined', position=position_of(window))
+        defined[window.this.name] = _inherit_clauses(window, defined)
+    parts = (*select.expressions, *([select.args["order"]] if select.args.get("order") else ()))
+    used = set()
+    for window in [window for part in parts for window in find_all(part, exp.Window) if window.args.get("alias")]:
+        used.add(window.args["alias"].name)
+        complete = _inherit_clauses(window, defined)
+        for name in _PARTS:
+            window.set(name, complete.args.get(name))
+        window.set("alias", None)
+    for name in sorted(defined.keys() - used):
+        for expression in (*defined[name].args["partition_by"], *_ordered(defined[name])):
+            if find(expression, exp.Query) is None:
+                check(expression)
+    return select
+
+
+def _ordered(window: exp.Window) -> list[exp.Expr]:
+    order = window.args.get("order")
+    return [] if order is None else [element.this for element in order.expressions]
+
+
+def _inherit_clauses(window: exp.Window, defined: Mapping[str, exp.Window]) -> exp.Window:
+    """Return a copy of a window with the clauses of the window that it refers to."""
+    copied = copy_of(window)
+    if not window.args.get("alias"):
+        return copied
+    name, position = window.args["alias"].name, position_of(window)
+    base = defined.get(name)
+    if base is None:
+        raise UndefinedObjectError(f'window "{name}" does not exist', position=position)
+    if "partition_by" in window.args:  # OVER (w …), not OVER w
+        for part, words in (("partition_by", "PARTITION BY"), ("order", "ORDER BY")):
+            if window.args.get(part) and (part == "partition_by" or base.args.get(part)):
+                raise WindowingError(f'cannot override {words} clause of window "{name}"', position=position)
+        if base.args.get("spec"):
+            is_bare = not any(window.args.get(part) for part in _PARTS) and window.args.get("over")
+            raise WindowingError(
+                f'cannot copy window "{name}" because it has a frame clause',
+                hint="Omit the parentheses in this OVER clause." if is_bare else None,
+                position=position,
+            )
+    inherited = copy_of(base)
+    for part in _PARTS:
+        if inherited.args.get(part) and not copied.args.get(part):
+            copied.set(part, inherited.args[part])
+    return copied

@@ -23,7 +23,7 @@ from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.system_columns import with_key_conditions
-from dsdb.sql.bind.stored.references import reference_of
+from dsdb.sql.bind.stored.reading import reference_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import Access

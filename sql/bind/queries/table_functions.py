@@ -9,14 +9,23 @@ Not here: the columns of each function (`dsdb.sql.bind.scalars.set_functions`), 
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.expansion import Expansions
-from dsdb.sql.bind.queries.inlined_functions import inlined_query
-from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope, Relation, RelationColumn, function_relation, outputs_for
+from dsdb.sql.bind.queries.scope import (
+    BoundQuery,
+    FromItem,
+    PassedSource,
+    QueryScope,
+    Relation,
+    RelationColumn,
+    function_relation,
+    outputs_for,
+)
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.calls import is_built_in
@@ -26,19 +35,20 @@ from dsdb.sql.bind.scalars.json_queries import table_columns
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.arguments import call_in
+from dsdb.sql.bind.scalars.routines.bodies import result_form
 from dsdb.sql.bind.scalars.routines.calls import Resolved, call_node, resolve_function
-from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
+from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call, inlining, is_plain, of_type, simple_query, with_arguments
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES, PG_CATALOG
-from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
+from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.ir.relational import Select
-from dsdb.sql.ir.scalars import Comparator, Scalar, case_of, column, constant
+from dsdb.sql.ir.relational import Select, outputs_of
+from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, case_of, column, constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.types.sql_type import BIGINT, INT, RECORD, UNKNOWN, SqlType, row_of
+from dsdb.sql.types.sql_type import BIGINT, INT, RECORD, UNKNOWN, VOID, SqlType, row_of
 
 _TO_RECORDS = frozenset({name.replace("populate", "to") for name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS)})
 """The functions that read JSON as the columns that their alias defines."""
@@ -262,3 +272,46 @@ def _item(state: QueryState, relation: Relation, values: Sequence[Scalar]) -> Fr
     tree = state.derived(Select(outputs, expansions.over(None) if expansions.levels else None))
     repetition = repeat if expansions.levels else None
     return FromItem(tree=tree, relations=(relation,), visible=relation.columns, filterable=(), repetition=repetition)
+
+
+# ---- Inlining ----
+
+
+def inlined_query(state: QueryState, resolved: Resolved) -> BoundQuery | None:
+    """Return the rows of a call as a query, with a column for each of the result's; None if the function must be called.
+
+    Inlining lets outer conditions reach the function's tables.  As in PostgreSQL, the function must return a set, be neither VOLATILE nor
+    STRICT, and have arguments that are cheap to repeat.  The query reads with the rights and policies of the user, also if a view calls
+    the function.  `dsdb.sql.bind.scalars.routines.inlining` decides which bodies are simple enough.
+    """
+    routine = resolved.call.routine
+    if not routine.returns_set or routine.volatility == "v" or routine.is_strict or routine.result == VOID or state.is_definition:
+        return None
+    body = simple_query(routine, state.names) if all(map(is_plain, resolved.arguments)) else None
+    if body is None:
+        return None
+    outside, sources, reads, depth = state.row_access, len(state.sources), len(state.reads), state.view_depth
+    state.row_access = state.context.access
+    try:
+        with suppress(SqlError), inlining(routine):
+            # The arguments may have columns of the queries around it, which its names cannot see.
+            bound = state.bind_query(with_arguments(body, resolved)[0], Environment(parent=QueryScope((), ())))
+            return _with_result_types(state, bound, resolved)
+        del state.sources[sources:], state.reads[reads:]
+        return None
+    finally:
+        state.row_access, state.view_depth = outside, depth
+
+
+def _with_result_types(state: QueryState, bound: BoundQuery, resolved: Resolved) -> BoundQuery:
+    form, fields = result_form(resolved.call, [each.type for each in bound.columns]), resolved.call.result.fields
+    values = bound.values()
+    values = [of_type(coerce(value, type_, CastContext.ASSIGNMENT), type_) for value, type_ in zip(values, form.types)]
+    if fields is not None and not form.is_row:
+        values = [field_of(values[0], at) for at in range(len(fields.names))]
+    outputs = {state.engine_name(): value for value in values}
+    tree = Select(outputs_of(outputs), state.derived(bound.tree))
+    passed = {name: value.name for name, value in outputs.items() if isinstance(value, ColumnRef)}
+    filterable = [PassedSource(table, {name: own for name, own in passed.items() if own in table.positions}) for table in bound.filterable]
+    columns = [RelationColumn(name="", engine_name=name, type=value.type) for name, value in outputs.items()]
+    return BoundQuery(tree=tree, columns=tuple(columns), filterable=tuple(filterable))

@@ -14,8 +14,8 @@ from contextlib import contextmanager
 
 import msgspec
 
-from dsdb.sql.bind.queries.barriers import barrier
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, RelationColumn
+from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import view_query

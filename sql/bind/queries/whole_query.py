@@ -12,10 +12,10 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import KEEPS_OIDS
-from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
+from dsdb.sql.bind.queries.security_barriers import lift_policy_queries
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.catalog import large_objects

@@ -1,104 +1,56 @@
-"""Rules that bind calls: functions, aggregates with DISTINCT, ORDER BY and FILTER, and window functions.
+"""Rules that bind calls of functions.  A call means a user's routine, a function with a rule of its own, an aggregate or an overload.
 
-FILTER, OVER and WITHIN GROUP are nodes around a parsed call, and become clauses of the bound one.
+Not here: aggregates and window functions (`aggregates`), and the choice of an overload (`overloads`).
 """
 
+import itertools
+import math
 from collections.abc import Callable
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.scalars.aggregates import bind_aggregate_call, bind_user_aggregate, finish_aggregate
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import (
-    cast,
-    coerce,
-    is_unknown,
-    largest_common_scale,
-    refuse_equality,
-    refuse_order,
-    unify,
-    with_blanks,
-    without_relabelling,
-)
-from dsdb.sql.bind.scalars.conditions import compare, row_of
-from dsdb.sql.bind.scalars.database_order import before_ordering, sorted_value
-from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
-from dsdb.sql.bind.scalars.described_objects import OBJECT_CALLS
+from dsdb.sql.bind.scalars.catalog_functions import OBJECT_CALLS
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, unify, with_blanks
+from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.hstore_calls import constructed_hstore, populated_row
-from dsdb.sql.bind.scalars.hypothetical_rows import as_counts, is_hypothetical
-from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
-from dsdb.sql.bind.scalars.json_constructors import (
-    CLAUSE_CONSTRUCTORS,
-    CONSTRUCTORS,
-    GATHERING_AGGREGATES,
-    gathered_pieces,
-    returned_by_aggregate,
-    standard_aggregate,
-)
+from dsdb.sql.bind.scalars.json_building import JSON_CALLS
+from dsdb.sql.bind.scalars.json_constructors import CLAUSE_CONSTRUCTORS, CONSTRUCTORS, returned_by_aggregate
 from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_TEST, populated
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
-from dsdb.sql.bind.scalars.pattern_order import in_asked_order
-from dsdb.sql.bind.scalars.ranges import constructed
+from dsdb.sql.bind.scalars.ranges import constructed, multirange_of
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
-from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, with_gathered_rows
-from dsdb.sql.bind.scalars.routines.arguments import aggregate_parts
+from dsdb.sql.bind.scalars.rewritten_calls import DERIVED_CALLS
 from dsdb.sql.bind.scalars.routines.calls import Resolved, resolve_function
-from dsdb.sql.bind.scalars.routines.configured_calls import CONFIGURED_CALLS
 from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.routines.references import bind_operator_function
+from dsdb.sql.bind.scalars.routines.search_configurations import CONFIGURED_CALLS
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting, with_clock
-from dsdb.sql.bind.scalars.variadic import listed_arguments
-from dsdb.sql.bind.scalars.window_frames import bind_frame
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.bind.type_names import type_of_function
 from dsdb.sql.catalog.object_ids import type_oid
-from dsdb.sql.errors import (
-    FeatureNotSupportedError,
-    GroupingError,
-    InvalidColumnReferenceError,
-    InvalidParameterError,
-    SqlSyntaxError,
-    UndefinedFunctionError,
-    UndefinedObjectError,
-    WindowingError,
-    WrongObjectTypeError,
-)
-from dsdb.sql.functions import BY_NAME, FunctionKind, is_aggregate_name, is_window_name
-from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
-from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
+from dsdb.sql.functions import BY_NAME, is_aggregate_name, is_window_name
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.operator_functions import OPERATOR_FUNCTIONS
 from dsdb.sql.functions.times.general import FIELD_NAMES
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.ir.evaluate import is_fixed
-from dsdb.sql.ir.properties import is_group_aggregate, is_set_call, is_window_call
-from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.properties import is_flat
 from dsdb.sql.ir.rewriting import Tree, find_nodes
-from dsdb.sql.ir.scalars import (
-    AggregateCall,
-    Call,
-    Comparator,
-    Over,
-    Scalar,
-    SortKey,
-    as_aggregate,
-    case_of,
-    coalesce_of,
-    column_of,
-    constant,
-    constant_of,
-    is_constant,
-    negated,
-)
+from dsdb.sql.ir.scalars import Call, Comparator, Scalar, case_of, coalesce_of, constant, constant_of, is_constant, negated
 from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS, JsonCall
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.text.characters import ascii_lower, is_digits
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.builtin.timetz import TIMETZ
@@ -106,7 +58,8 @@ from dsdb.sql.types.sql_type import (
     BOOL,
     DATE,
     DOUBLE,
-    INTERVAL,
+    JSON,
+    JSONB,
     NAME,
     NUMERIC,
     REGTYPE,
@@ -119,6 +72,7 @@ from dsdb.sql.types.sql_type import (
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text
+from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
 
 _NOW = frozenset({"now", "transaction_timestamp", "statement_timestamp"})
 _SETTINGS = {
@@ -135,14 +89,6 @@ def catalog_calls(tree: Tree) -> list[Call]:
     return [call for call in find_nodes(tree, Call) if call.overload.reads_catalog and not is_fixed(call)]
 
 
-def is_windowed(node: exp.Expr) -> bool:
-    """Return whether a parsed call has OVER."""
-    node = _with_schema(node)
-    while isinstance(node.parent, exp.Filter | exp.WithinGroup | exp.IgnoreNulls | exp.RespectNulls):
-        node = node.parent
-    return isinstance(node.parent, exp.Window) and node.arg_key == "this"
-
-
 @rule(exp.Anonymous, CatalogCall)
 def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
     name, position = node.name, position_of(node)
@@ -151,7 +97,7 @@ def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
     found = resolve_function(node, binder, is_built_in)
     if isinstance(found, Resolved):
         if found.call.routine.aggregate is not None:
-            return _completed(node, _bind_user_aggregate(node, found, binder), binder)
+            return finish_aggregate(node, bind_user_aggregate(node, found, binder), binder)
         if found.call.routine.returns_set:
             check_set_place(node, binder)
         return bind_routine_call(found, binder, position)
@@ -162,7 +108,7 @@ def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
     if special is not None:
         return special(node, arguments, binder)
     if is_aggregate_name(name) or is_window_name(name):
-        return _bind_aggregate(node, name, arguments, binder)
+        return bind_aggregate_call(node, name, arguments, binder)
     for argument in arguments:
         if isinstance(argument, exp.Distinct | exp.Order):
             raise SqlSyntaxError(f"DISTINCT and ORDER BY are for aggregates; {name} is not one", position=position)
@@ -185,7 +131,7 @@ def _bind_json_call(node: exp.Expr, binder: Binder) -> Scalar:
 
 
 def _bind_json_aggregate(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
-    return returned_by_aggregate(node, _bind_aggregate(node, node.name, arguments, binder), binder)
+    return returned_by_aggregate(node, bind_aggregate_call(node, node.name, arguments, binder), binder)
 
 
 def is_built_in(name: str) -> bool:
@@ -335,184 +281,73 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
 }
 
 
-def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> Scalar:
-    position = position_of(node)
-    context = binder.context
-    windowed = is_windowed(node)
-    if name == "grouping" and isinstance(node.parent, exp.Window | exp.Filter):
-        raise SqlSyntaxError("GROUPING takes neither FILTER nor OVER", position=position)
-    if is_window_name(name) and not is_aggregate_name(name) and not windowed:
-        raise WrongObjectTypeError(f"window function {name} requires an OVER clause", position=position)
-    if not windowed and not context.allow_aggregates:
-        raise GroupingError(f"aggregate functions are not allowed in {context.clause}", position=position)
-    inner = Binder(binder.scope, context.within(f"the arguments of {name}", allow_aggregates=windowed and context.allow_aggregates))
-    order: exp.Expr | None = node.args.get("order")
-    distinct = False
-    if arguments and isinstance(arguments[-1], exp.Order):
-        order = arguments[-1]
-        arguments[-1] = order.this
-    if arguments and isinstance(arguments[0], exp.Distinct):
-        distinct = True
-        arguments = [*arguments[0].expressions, *arguments[1:]]
-    if len(arguments) == 1 and isinstance(arguments[0], exp.Star):
-        if name != "count" or distinct:
-            raise SqlSyntaxError(f"{name}(*) is not a call", position=position)
-        arguments = []
-    elif name == "count" and not distinct and len(arguments) == 1 and (row := row_of(arguments[0])) is not None:
-        for part in row:
-            inner.bind(part)
-        arguments = []  # a row is never NULL, whatever is in it
-    elif not arguments and name == "count":
-        raise WrongObjectTypeError("count(*) must be used to call a parameterless aggregate function", position=position)
-    if distinct and name in JSON_AGGREGATES:
-        return distinct_aggregate(name, arguments, order, aggregate_pieces(name, arguments, inner), inner)
-    if distinct and name in GATHERING_AGGREGATES:
-        return distinct_aggregate(name, arguments, order, [*gathered_pieces(name, arguments, inner), constant("", TEXT)], inner)
-    with largest_common_scale() if name in ("sum", "avg") else nullcontext():
-        name, bound = _aggregated_values(node, name, arguments, inner)
-    within = node.parent
-    if isinstance(within, exp.WithinGroup):
-        if name not in ORDERED_SETS:
-            raise UndefinedFunctionError(f"{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", position=position)
-        ordered = [_bind_ordered(item, inner) for item in within.expression.expressions]
-        if len(ordered) != 1:
-            raise FeatureNotSupportedError(f"{name} takes one expression in WITHIN GROUP", position=position)
-        # The overload depends on the type of the ordered expression too, as in Postgres.
-        form = OF_ARRAYS.get(name, name) if bound and bound[0].type.is_array else name
-        call = as_aggregate(make_call(form, [*bound, ordered[0].value], position))
-        call = call.with_arguments(call.operands[:-1]).with_order([ordered[0].of(call.operands[-1])])
-    else:
-        is_exact = name in SPREADS and not distinct and len(bound) == 1 and is_exact_spread(bound[0].type)
-        call = as_aggregate(make_call(f"EXACT_{name.upper()}" if is_exact else name, bound, position))
-        if name in ORDERED_SETS:
-            raise WrongObjectTypeError(f"WITHIN GROUP is required for ordered-set aggregate {name}", position=position)
-        if order is not None:
-            call = call.with_order([_bind_ordered(item, inner) for item in order.expressions])
-    return _distinct(call, windowed, position) if distinct else call
+# ---- VARIADIC ----
 
 
-def _bind_user_aggregate(node: exp.Expr, resolved: Resolved, binder: Binder) -> Scalar:
-    """Bind the call of a user's aggregate.  Its arguments are bound already, because only their types tell that it is one."""
-    routine, parts, context = resolved.call.routine, aggregate_parts(node), binder.context
-    assert routine.aggregate is not None, routine.name
-    position, windowed, inner = position_of(node), is_windowed(node), own_nodes(*resolved.arguments)
-    if isinstance(_with_schema(node).parent, exp.WithinGroup):
-        raise WrongObjectTypeError(f"{node.name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", position=position)
-    if not parts.arguments and not parts.is_star:
-        raise WrongObjectTypeError(f"{node.name}(*) must be used to call a parameterless aggregate function", position=position)
-    if not windowed and not context.allow_aggregates:
-        raise GroupingError(f"aggregate functions are not allowed in {context.clause}", position=position)
-    if any(map(is_window_call, inner)):
-        error = WindowingError if windowed else GroupingError
-        raise error(f"{'window' if windowed else 'aggregate'} function calls cannot contain window function calls", position=position)
-    if not windowed and any(map(is_group_aggregate, inner)):
-        raise GroupingError("aggregate function calls cannot be nested", position=position)
-    if any(map(is_set_call, inner)):
-        raise FeatureNotSupportedError("aggregate function calls cannot contain set-returning function calls", position=position)
-    if windowed and (parts.is_distinct or parts.order):
-        words = "DISTINCT" if parts.is_distinct else "aggregate ORDER BY"
-        raise FeatureNotSupportedError(f"{words} is not implemented for window functions", position=position)
-    if windowed and routine.aggregate.plain.modification != "r":
-        raise FeatureNotSupportedError(f"aggregate function {routine.signature} does not support use as a window function")
-    of_keys = Binder(binder.scope, context.within(f"the arguments of {node.name}"))
-    return aggregate_call(resolved, [_bind_ordered(item, of_keys) for item in parts.order], binder, is_distinct=parts.is_distinct)
+ITEMS_MAX = 100
+"""As many as PostgreSQL allows listed arguments.  Each of them binds the array again."""
+
+_ARGUMENTS_BEFORE = {
+    **dict.fromkeys(("concat", "json_build_array", "json_build_object", "jsonb_build_array", "jsonb_build_object"), 0),
+    **dict.fromkeys(("num_nulls", "num_nonnulls"), 0),
+    **dict.fromkeys(("concat_ws", "format"), 1),
+    **dict.fromkeys(("json_extract_path", "json_extract_path_text", "jsonb_extract_path", "jsonb_extract_path_text"), 1),
+}
+"""For each function that takes VARIADIC, the number of its other arguments."""
 
 
-def _with_schema(call: exp.Expr) -> exp.Expr:
-    """Return the node that has a parsed call and its schema; the call itself if it has none."""
-    return call.parent if isinstance(call.parent, exp.Dot) and call.arg_key == "expression" else call
+def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> list[exp.Expr] | Scalar:
+    """Return the parsed arguments of a call, with one for each item of an array after VARIADIC; or the bound call.  Raises SqlErrors.
+
+        concat_ws('-', VARIADIC ARRAY[a, b])  ─▶  concat_ws('-', (ARRAY[a, b])[1], (ARRAY[a, b])[2])
+        concat_ws('-', VARIADIC tags)         ─▶  array_to_string(tags, '-')
+
+    A call has a fixed number of arguments.  So if the array's length is not known, a function that takes the whole array replaces the call.
+    """
+    position = position_of(call)
+    if not arguments or not isinstance(arguments[-1], exp.Variadic):
+        return arguments
+    array = arguments.pop().this
+    if not arguments and (named := type_of_function(call.name, binder.context.find_type)) is not None and named.definition.is_multirange:
+        return multirange_of(binder.bind(array), named)
+    if _ARGUMENTS_BEFORE.get(call.name) != len(arguments):
+        raise UndefinedFunctionError(f"function {call.name} does not exist with VARIADIC in this place", position=position)
+    bound = binder.bind(array)
+    if not bound.type.is_array and not is_unknown(bound):
+        raise DatatypeMismatchError("VARIADIC argument must be an array", position=position)
+    lengths, firsts = _shape(array, bound)
+    if not lengths or math.prod(lengths) > ITEMS_MAX:
+        whole = coerce(bound, array_of(TEXT)) if is_unknown(bound) else bound
+        if (found := _of_whole_array(call.name, list(map(binder.bind, arguments)), whole, position)) is not None:
+            return found
+        message = f"VARIADIC in {call.name} is only supported for ARRAY[...] and constant arrays, of 1 to {ITEMS_MAX} items"
+        raise FeatureNotSupportedError(message, hint="List the arguments.", position=position)
+    for place in itertools.product(*[range(first, first + length) for first, length in zip(firsts, lengths)]):
+        item: exp.Expr = exp.Paren(this=copy_of(array))
+        for at in place:
+            item = exp.Bracket(this=item, expressions=[exp.Literal.number(at)])
+        arguments.append(item)
+    return arguments
 
 
-def _completed(node: exp.Expr, bound: Scalar, binder: Binder) -> Scalar:
-    """Finish an aggregate once its FILTER and OVER are bound.  node: the parsed call, or one of these clauses."""
-    whole = _with_schema(node)
-    while isinstance(whole.parent, exp.RespectNulls):
-        whole = whole.parent
-    if isinstance(whole.parent, exp.Filter | exp.Window) and whole.arg_key == "this":
-        return bound
-    return returned_by_aggregate(node, with_gathered_rows(bound), binder)
+def _of_whole_array(name: str, before: list[Scalar], array: Scalar, position: int | None) -> Scalar | None:
+    """Bind a call as one of a function that takes the array; None if there is none."""
+    if name in ("concat", "concat_ws"):
+        return make_call("array_to_string", [array, *(before or [constant("", TEXT)])], position)
+    if name == "format":
+        return make_call("FORMAT_ITEMS", [*before, coerce(array, array_of(TEXT), CastContext.EXPLICIT)], position)
+    if "_extract_path" in name:
+        document = coerce(before[0], JSONB if name.startswith("jsonb") else JSON)
+        return make_call("#>>" if name.endswith("_text") else "#>", [document, array], position)
+    return None
 
 
-def _aggregated_values(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> tuple[str, list[Scalar]]:
-    """Bind the arguments of an aggregate.  Return them with the name of the overloads that take them."""
-    if name in JSON_AGGREGATE_CALLS:
-        return standard_aggregate(node, arguments, binder)
-    if name in GATHERING_AGGREGATES:
-        return name, gathered_pieces(name, arguments, binder)
-    return name, aggregate_pieces(name, arguments, binder) if name in JSON_AGGREGATES else list(map(binder.bind, arguments))
-
-
-def _distinct(call: AggregateCall, has_over: bool, position: int | None) -> Scalar:
-    """Add DISTINCT to a bound aggregate."""
-    if call.name in ("sum", "avg") and call.type == INTERVAL:
-        raise FeatureNotSupportedError(f"{call.name}(DISTINCT interval) is not supported", position=position)
-    if has_over:
-        raise FeatureNotSupportedError("DISTINCT is not implemented for window functions", position=position)
-    arguments = [without_relabelling(before_ordering(argument)) for argument in call.arguments]
-    # A column with COLLATE has another type, but is still that column.
-    keys = [without_relabelling(before_ordering(key.value)) for key in call.order]
-    if not {column_of(key) or key for key in keys} <= {column_of(argument) or argument for argument in arguments}:
-        message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"
-        raise InvalidColumnReferenceError(message, position=position)
-    for argument in arguments:
-        refuse_equality(argument)
-    if call.name != "count" and all(key.value.type.named_collation is None for key in call.order):
-        # The aggregate gets the distinct values in their order.
-        call = call.with_arguments([sorted_value(call.arguments[0]), *call.arguments[1:]])
-    return msgspec.structs.replace(call, is_distinct=True)
-
-
-def _bind_ordered(node: exp.Expr, binder: Binder) -> SortKey:
-    bound = refuse_order(in_asked_order(node, binder.bind(node.this)))
-    value = sorted_value(coerce(bound, TEXT) if is_unknown(bound) else bound)
-    return SortKey(value, bool(node.args.get("desc")), bool(node.args.get("nulls_first")))
-
-
-@rule(exp.WithinGroup)
-def _bind_within_group(node: exp.Expr, binder: Binder) -> Scalar:
-    if is_hypothetical(node):
-        return binder.bind(as_counts(node, None))
-    # Binding the call moves the ORDER BY from this node into the call.
-    return binder.bind(node.this)
-
-
-@rule(exp.Filter)
-def _bind_filter(node: exp.Expr, binder: Binder) -> Scalar:
-    if is_hypothetical(node.this):
-        return binder.bind(as_counts(node.this, node.expression.this))
-    call = binder.bind(node.this)
-    if isinstance(call, AggregateCall) and call.overload.kind is not FunctionKind.AGGREGATE:
-        raise FeatureNotSupportedError("FILTER is not implemented for non-aggregate window functions", position=position_of(node))
-    if not isinstance(call, AggregateCall):
-        raise WrongObjectTypeError("FILTER specified, but the function is not an aggregate", position=position_of(node))
-    inner = Binder(binder.scope, binder.context.within("FILTER"))
-    condition = inner.bind_condition(node.expression.this, "FILTER")
-    return _completed(node, call.with_condition(condition), binder)
-
-
-@rule(exp.IgnoreNulls, exp.RespectNulls)
-def _bind_nulls(node: exp.Expr, binder: Binder) -> Scalar:
-    if isinstance(node, exp.IgnoreNulls):
-        raise FeatureNotSupportedError("IGNORE NULLS is not supported", position=position_of(node))
-    return binder.bind(node.this)
-
-
-@rule(exp.Window)
-def _bind_window(node: exp.Expr, binder: Binder) -> Scalar:
-    position = position_of(node)
-    context = binder.context
-    if not context.allow_windows:
-        raise WindowingError(f"window functions are not allowed in {context.clause}", position=position)
-    if node.args.get("alias"):
-        raise UndefinedObjectError(f'window "{node.args["alias"].name}" does not exist', position=position)
-    inner_context = context.within("a window definition", allow_aggregates=context.allow_aggregates)
-    inner = Binder(binder.scope, inner_context)
-    call = binder.bind(node.this)
-    if not isinstance(call, AggregateCall):
-        raise WrongObjectTypeError("OVER specified, but the function is neither a window function nor an aggregate", position=position)
-    if call.order:
-        raise FeatureNotSupportedError("aggregate ORDER BY is not implemented for window functions", position=position)
-    partition = tuple([inner.bind(item) for item in node.args.get("partition_by") or ()])
-    order, spec = node.args.get("order"), node.args.get("spec")
-    keys = () if order is None else tuple([_bind_ordered(item, inner) for item in order.expressions])
-    return _completed(node, call.with_over(Over(partition, keys, None if spec is None else bind_frame(spec, keys, inner))), binder)
+def _shape(array: exp.Expr, bound: Scalar) -> tuple[Numbers, Numbers]:
+    """Return the length and the first subscript of each dimension; none if they are not known yet."""
+    if is_constant(bound):
+        items = constant_of(bound)
+        return (lengths_of(items), firsts_of(items)) if isinstance(items, tuple | ShapedArray) else ((), ())
+    while isinstance(array, exp.Cast | exp.Paren):
+        array = array.this
+    is_listed = isinstance(array, exp.Array) and find(array, exp.Query, exp.Values, exp.Variadic) is None and is_flat(bound)
+    return ((len(array.expressions),), (1,)) if is_listed else ((), ())

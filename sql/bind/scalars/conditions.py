@@ -10,7 +10,6 @@ from sqlglot import exp
 from dsdb.sql.bind.literal_parameters import converted
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.block_ranges import with_block_bounds
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
     as_decided,
@@ -31,6 +30,7 @@ from dsdb.sql.bind.scalars.meant_types import beside_meant
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.row_values import check_comparable, row_is_null
+from dsdb.sql.bind.scalars.system_columns import with_block_bounds
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.relational import Derived, Output, Select, SubQuery, SubQueryKind, quantified, sub_query

@@ -15,13 +15,16 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.functions.row_ids import KEY_PART, KEY_PARTS, ROW_ID, WHOLE_INTEGER, is_integer_key
+from dsdb.sql.functions.row_ids import BEYOND_BLOCK, KEY_PART, KEY_PARTS, ROW_ID, WHOLE_INTEGER, is_integer_key
 from dsdb.sql.functions.sessions.catalog_functions import PARTITION_OID
 from dsdb.sql.ir.properties import has_volatile
 from dsdb.sql.ir.relational import SubQuery, SubQueryKind, quantified, sub_query
 from dsdb.sql.ir.rewriting import has_query
 from dsdb.sql.ir.scalars import (
+    And,
+    ColumnRef,
     Comparator,
+    Comparison,
     InList,
     Scalar,
     call_by_key,
@@ -30,6 +33,7 @@ from dsdb.sql.ir.scalars import (
     column,
     comparator_of,
     comparison,
+    connected,
     constant,
     in_list,
     null_test,
@@ -37,7 +41,7 @@ from dsdb.sql.ir.scalars import (
     type_of,
 )
 from dsdb.sql.types.builtin.tid import TID
-from dsdb.sql.types.sql_type import BIGINT, INT, OID, TEXT, array_of
+from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, array_of
 
 SYSTEM_COLUMNS = frozenset({"ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"})
 VERSION_HINT = "A row gets its xmin at the commit. Read it afterwards, or count versions in a column of your own."
@@ -100,3 +104,42 @@ def with_key_conditions(condition: Scalar) -> list[Scalar]:
             items = call_by_key(KEY_PARTS, [other, at], array_of(type_), nullable=True)
             found.append(make_call("=ANY", [part, items], None))
     return found
+
+
+# ---- Ranges of blocks ----
+
+
+_BLOCK_END = "(0,65535)"
+
+
+def with_block_bounds(compared: Comparison) -> Scalar:
+    """Return a bound comparison of the order of two tids, changed if one is a ctid and the other may be a tool's bound.
+
+    Tools split a table into ranges of blocks, and each row must fall into exactly one.  They take `ctid BETWEEN '(0,0)' AND '(0,65535)'`
+    for all of block 0, because PostgreSQL has no larger offset.  dsdb has larger ones (`dsdb.sql.functions.row_ids`):
+
+    - If the key is not one integer, all offsets are larger.  A bound within PostgreSQL's offsets then never comes from a row, and all rows
+      compare with it as (0,1).
+    - An integer key is its own offset, so (0,65535) may be a row or the end of the block.  A query fails if it would miss rows by taking it
+      for a row.
+    """
+    is_left = call_of(compared.operands[0]) == ROW_ID
+    row, bound = compared.operands[:: 1 if is_left else -1]
+    if call_of(row) != ROW_ID or call_of(bound) == ROW_ID or has_volatile(bound):
+        return compared
+    if not is_integer_key(list(map(type_of, row.operands))):
+        first: list[Scalar] = [constant("(0,1)", TID), bound][:: 1 if is_left else -1]
+        branches = [
+            (null_test(row.operands[0]), constant(None, BOOL)),
+            (_to_end(Comparator.LE, bound), comparison(compared.operator, *first)),
+        ]
+        return case_of(branches, compared, BOOL)
+    # A column or a sub-query more likely has the ctid of the row 65535.
+    if (compared.operator in (Comparator.LT, Comparator.LE)) != is_left or isinstance(bound, ColumnRef) or has_query(bound):
+        return compared
+    is_lost = connected(And, [_to_end(Comparator.EQ, bound), _to_end(Comparator.GT, row)])
+    return case_of([(is_lost, call_by_key(BEYOND_BLOCK, [row], BOOL, nullable=True))], compared, BOOL)
+
+
+def _to_end(operator: Comparator, value: Scalar) -> Scalar:
+    return comparison(operator, value, constant(_BLOCK_END, TID))

@@ -8,9 +8,11 @@
 
 Invariants:
 - Only scalars, queries and the names of types are trees in them.  `dsdb.sql.execute` hands unbound ones back to the binder.
-- The user may name the objects of a bound statement (`named_objects`).
+- A schema change names only objects in schemas on which the user has USAGE, even if the user owns them.
+- Only its owner alters a relation, and moves it only to a schema on which the owner has CREATE.
 """
 
+from collections.abc import Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -21,19 +23,36 @@ from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTab
 from dsdb.sql.bind.definitions.indexes import CreateIndex, bind_create_index
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.routines.calls import resolve_call
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.statements.named_objects import check_named_objects
-from dsdb.sql.bind.statements.procedure_call import ProcedureCall, bind_procedure_call
 from dsdb.sql.bind.stored.reading import with_present_types
+from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, IndeterminateTypeError, UndefinedPreparedStatementError
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    FeatureNotSupportedError,
+    IndeterminateTypeError,
+    InsufficientPrivilegeError,
+    UndefinedPreparedStatementError,
+)
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.scalars import Scalar
+from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.parse.commands import Command
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, PrepareStatement, position_of
-from dsdb.sql.parse.schema.indexes import CreateIndexStatement
-from dsdb.sql.parse.schema.tables import CreateTableStatement
+from dsdb.sql.parse.rights.grants import GrantStatement
+from dsdb.sql.parse.rights.policies import PolicyStatement
+from dsdb.sql.parse.schema.alter_actions import SetSchema
+from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
+from dsdb.sql.parse.schema.indexes import CreateIndexStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.objects import CommentStatement
+from dsdb.sql.parse.schema.sequences import AlterSequenceStatement
+from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
+from dsdb.sql.parse.schema.user_types import AlterTypeStatement
+from dsdb.sql.parse.schema.views import RefreshStatement
 from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import CursorOptions
 from dsdb.sql.parse.session.explain_options import ExplainOptions
@@ -73,6 +92,14 @@ class Declare(msgspec.Struct, frozen=True):
     query: "BoundStatement"
     options: CursorOptions
     text: str
+
+
+class ProcedureCall(msgspec.Struct, frozen=True):
+    """A bound CALL.  arguments: a scalar for each input; columns: one for each output."""
+
+    call: RoutineCall
+    arguments: tuple[Scalar, ...]
+    columns: tuple[ResultColumn, ...]
 
 
 BoundStatement: TypeAlias = (
@@ -170,3 +197,74 @@ def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: Statement
                 hint="You will need to rewrite or cast the expression.",
                 position=position_of(node),
             ) from None
+
+
+def bind_procedure_call(statement: CallStatement, binder: StatementBinder) -> ProcedureCall:
+    """Find the procedure of a CALL, and bind its arguments.  Raises SqlErrors."""
+    with binder.formats():
+        scalars = Binder(QueryScope((), ()), binder.context.within("CALL arguments"))
+        call, arguments = resolve_call(statement.query.expressions[0], scalars, is_procedure=True)
+    outputs = [(argument.name, type_) for argument, type_ in zip(call.routine.arguments, call.types) if argument.is_output]
+    columns = [ResultColumn(name or f"column{number}", type_) for number, (name, type_) in enumerate(outputs, start=1)]
+    return ProcedureCall(call, tuple(arguments), tuple(columns))
+
+
+# ---- Rights on the objects that a schema change names ----
+
+
+_Names = Sequence[Sequence[str]]
+
+
+def check_named_objects(tree: object, binder: StatementBinder) -> None:
+    """Check the objects that a statement names, as far as they exist.  Raises InsufficientPrivilegeError.
+
+    `dsdb.sql.ddl.core.checks` checks only what a statement has changed.  That alone would let other users run statements that change
+    nothing, and learn about a table from their errors.  `dsdb.sql.ddl.graph` checks the statements that all kinds of objects share.
+    """
+    altered, names = _altered(tree), binder.names
+    for name in (*altered, *_named_otherwise(tree)):
+        if len(name) > 1:
+            _check_right(name[-2], Right.USAGE, binder)
+    for name in altered:
+        index = names.index(name)
+        relation = names.relation(name) if index is None else index[0]
+        if relation is not None:
+            binder.access.check_owner(relation)
+    for action in tree.actions if isinstance(tree, AlterStatement) else ():
+        if isinstance(action, SetSchema):
+            _check_right(action.name, Right.CREATE, binder)
+
+
+def _check_right(schema: str, right: Right, binder: StatementBinder) -> None:
+    if not binder.names.rights_on(schema, binder.access) & right:
+        raise InsufficientPrivilegeError(f"permission denied for schema {schema}")
+
+
+def _altered(tree: object) -> _Names:
+    """Return the names of the relations that a statement alters."""
+    match tree:
+        case AlterStatement() | AlterSequenceStatement() | CommentStatement() | ReindexStatement() | RefreshStatement():
+            return [tree.name]
+        case AlterPartitions():
+            return [tree.name, tree.partition]
+        case CreateTableStatement(parent=parent) if parent:
+            return [parent]
+        case DropIndexStatement():
+            return tree.names
+        case _ if isinstance(tree, CreateIndexStatement | PolicyStatement):
+            return [tree.table]
+    return []
+
+
+def _named_otherwise(tree: object) -> _Names:
+    """Return the names of objects in schemas for which a statement checks other rights itself."""
+    match tree:
+        case TruncateStatement():
+            return tree.tables
+        case AlterTypeStatement():
+            return [tree.name]
+        case AnalyzeStatement():
+            return [name for name, _ in tree.tables]
+        case GrantStatement(is_all=True):
+            return [(str(name), "") for name in tree.names]
+    return []

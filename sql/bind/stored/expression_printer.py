@@ -11,18 +11,17 @@ Not here: queries, and the check that a text is read back as its tree (`printer`
 """
 
 import enum
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import NamedTuple
 
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS
-from dsdb.sql.bind.stored.json_printer import JSON_NODES, json_text
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.dialect.json_nodes import IsJson
+from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonColumn, JsonMember, NestedColumns, PassedValue
 from dsdb.sql.parse.dialect.nodes import (
     COMPARISONS,
     PREFIX_NODES,
@@ -477,3 +476,58 @@ def are_typed_alike(items: Sequence[exp.Expr]) -> bool:
         or (isinstance(item, exp.Cast) and (item.this.is_string or item.this.is_number) and item.to.this is not exp.DType.ARRAY)
         for item in items
     )
+
+
+# ---- SQL/JSON ----
+
+
+JSON_NODES = (JsonCall, Formatted, JsonMember, PassedValue, JsonColumn, NestedColumns)
+_JSON_CLAUSES = (
+    *("query", "order", "nulls", "unique", "kind", "path_name", "passing", "columns", "returning", "format"),
+    *("path", "wrapper", "quotes", "on_empty", "on_error"),
+)
+
+
+def json_text(node: exp.Expr, printer: ExpressionPrinter) -> str:
+    """Print one of JSON_NODES."""
+    args = node.args
+    match node:
+        case Formatted():
+            return f"{printer.text(node.this)} {args['format']}"
+        case JsonMember():
+            return f"{printer.text(node.this)} : {printer.text(node.expression)}"
+        case PassedValue():
+            return f"{printer.text(node.this)} AS {printer.name(node.expression)}"
+        case NestedColumns():
+            return " ".join([f"NESTED PATH {quoted_text(args['path'].name)}", *_json_clauses(node, printer, "path")])
+        case JsonColumn():
+            type_ = [printer.type_name(args["returning"])] if args.get("returning") else []
+            return " ".join([printer.name(node.this), *type_, *_json_clauses(node, printer, "returning")])
+    values = ", ".join(map(printer.text, node.expressions))
+    return f"{node.name.upper()}({' '.join(filter(None, [values, *_json_clauses(node, printer)]))})"
+
+
+def _json_clauses(node: exp.Expr, printer: ExpressionPrinter, left_out: str = "") -> Iterator[str]:
+    for name in _JSON_CLAUSES:
+        if name == left_out or not (value := node.args.get(name)):
+            continue
+        match name:
+            case "query":
+                yield printer.query(value)
+            case "order":
+                yield printer.text(value)
+            case "path_name":
+                yield f"AS {printer.name(value)}"
+            case "passing":
+                yield f"PASSING {', '.join(map(printer.text, value))}"
+            case "columns":
+                yield f"COLUMNS ({', '.join(map(printer.text, value))})"
+            case "returning":
+                yield f"RETURNING {printer.type_name(value)}"
+            case "path":
+                yield f"PATH {quoted_text(value.name)}"
+            case "on_empty" | "on_error":
+                default = "" if value.expression is None else f" {printer.text(value.expression)}"
+                yield f"{value.name}{default} {name.replace('_', ' ').upper()}"
+            case _:
+                yield value

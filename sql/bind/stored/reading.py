@@ -14,7 +14,6 @@ from dsdb.sql.bind.facts import HAS_IDS, REFERENCE, REFERENCE_PLACE, SELECTION, 
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
-from dsdb.sql.bind.stored.references import named_tables
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -22,6 +21,7 @@ from dsdb.sql.catalog.policies import POLICY_ROW, PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_expression, parse_general
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.trees import START, copy_of, find_all, walk
@@ -149,3 +149,14 @@ def _parsed(text: str, use: Use) -> exp.Expr:
     for place, node in enumerate(tables):
         REFERENCE_PLACE.set(node, place)
     return tree
+
+
+def named_tables(tree: exp.Expr) -> list[exp.Table]:
+    """Return the tables in a stored query that have references, in the order of the text.  They are the ones with a schema."""
+    found = [node for node in find_all(tree, exp.Table) if isinstance(node.this, exp.Identifier) and node.db not in ("", *VIRTUAL_SCHEMAS)]
+    return sorted(found, key=lambda node: START.of(node.parts[0]))
+
+
+def reference_of(node: exp.Expr) -> ViewReference | None:
+    """Return the reference of a table in a stored query; None for a table in a statement."""
+    return REFERENCE.get(node)

@@ -126,7 +126,7 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
         return self.target.rows.key if self.partitions is None else self.partitions.key_of
 
     def versions(self, command: str, old: Row, written: Row) -> Row:
-        """Return the old row, the new row and the action (`row_versions`), if RETURNING uses these."""
+        """Return the old row, the new row and the action (`actions.RowVersions`), if RETURNING uses these."""
         if not self.returns_versions:
             return ()
         width = len(self.names)

@@ -12,18 +12,22 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import VARIABLE
+from dsdb.sql.bind.queries.computed_values import computed_parameter
 from dsdb.sql.bind.queries.from_clause import bind_joins, push_down, scope_of
 from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
-from dsdb.sql.bind.writes.current_row import current_row_conditions, named_cursor
 from dsdb.sql.bind.writes.insert import ColumnList
 from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.bind.writes.written_relation import merge_into_view
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.sessions.effects import CURSOR_KEY
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.ir.relational import Output, Quantified, Select, SubQuery, filler
 from dsdb.sql.ir.rewriting import Tree, column_names, has_query, rewritten
@@ -32,19 +36,25 @@ from dsdb.sql.ir.scalars import (
     Case,
     Coalesce,
     ColumnRef,
+    Comparator,
     InList,
     Or,
     Scalar,
+    call_by_key,
     column,
     column_for,
+    comparison,
     conjunction,
     conjuncts_of,
+    constant,
     negated,
     null_test,
 )
+from dsdb.sql.parse.dialect.nodes import CurrentOf
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.parse.trees import copy_of, find
+from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
 
 
 def bind_change(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:
@@ -219,3 +229,34 @@ def _match_tests(write: WriteBinder, when: exp.Expr, marker: Scalar | None) -> l
     has_source, has_target = not when.args.get("source"), bool(when.args.get("matched") or when.args.get("source"))
     tests = [test(column(key.engine_name, key.type, nullable=True), is_present=has_target)]
     return tests if marker is None else [*tests, test(marker, is_present=has_source)]
+
+
+# ---- WHERE CURRENT OF ----
+
+
+def named_cursor(where: exp.Expr | None) -> exp.Column | None:
+    """Return the name in a parsed WHERE CURRENT OF; None for any other clause."""
+    return find(where.this, exp.Column) if where is not None and isinstance(where.this, CurrentOf) else None
+
+
+def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[Scalar]:
+    """Return a condition for each column of the key.  cursor: its name, or a variable that has it.  Raises FeatureNotSupportedError.
+
+        WHERE CURRENT OF c      ─▶      WHERE id = $computed          $computed: CURSOR_KEY('c', the table's id and name, 0)
+
+    The parser reads the clause as a call.  `dsdb.sql.cursors.lazy_rows` keeps the keys of a cursor's rows.
+    """
+    state, table, source = write.state, write.table, write.relation.source
+    if table.is_view or state.is_definition or state.computed is None:
+        raise FeatureNotSupportedError(f"WHERE CURRENT OF is not supported {'on a view' if table.is_view else 'in a stored body'}")
+    if table.partition_key is not None:
+        raise FeatureNotSupportedError("WHERE CURRENT OF is not supported on a partitioned table", hint="Use the primary key.")
+    name = state.scalar(cursor, QueryScope((), ()), Clause.WHERE) if VARIABLE.is_on(cursor) else constant(cursor.name, TEXT)
+    arguments = [coerce(name, TEXT, CastContext.ASSIGNMENT), constant(table.table_id, BIGINT), constant(table.name, TEXT)]
+    conditions: list[Scalar] = []
+    for place, part in enumerate([source.columns[position] for position in rows_of(table).key_positions]):
+        key = call_by_key(CURSOR_KEY, [*arguments, constant(place, BIGINT)], part.type.base, nullable=False)
+        value = computed_parameter(msgspec.structs.replace(key, origin=object()), state.computed)
+        own = column(part.engine_name, part.type, nullable=False)
+        conditions.append(comparison(Comparator.EQ, own, value))
+    return conditions

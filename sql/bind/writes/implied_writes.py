@@ -1,8 +1,11 @@
-"""Binds the writes that no statement spells out: the INSERT of a load, the action of a foreign key, and a replicated change."""
+"""Binds the writes that no statement spells out: the INSERTs of COPY, the action of a foreign key, and a replicated change."""
 
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from sqlglot import exp
+
+from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.writes.actions import policy_violation
 from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
@@ -12,9 +15,13 @@ from dsdb.sql.bind.writes.triggers import BoundTriggers, as_owner, bind_triggers
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
+from dsdb.sql.errors import InvalidColumnReferenceError
 from dsdb.sql.ir.scalars import Scalar, column, constant
+from dsdb.sql.parse.cursor import TableName
+from dsdb.sql.parse.parser import ParsedStatement, parse_general
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.references import Reference
+from dsdb.sql.text.names import quoted_name
 
 
 class ImpliedWrite(NamedTuple):
@@ -115,3 +122,46 @@ def _write(
         partitions=bind_partitions(target, binder),
         bounds=None if action.command == DELETE else bind_bounds(target, binder),
     )
+
+
+# ---- COPY … (UPSERT) ----
+
+
+def upsert_statement(name: TableName, target: Target, positions: Sequence[int]) -> ParsedStatement:
+    """Return an INSERT of the columns at some positions, with two rows in place of the client's.  Raises InvalidColumnReferenceError.
+
+        COPY t (id, a) FROM STDIN (UPSERT)  ─▶  INSERT INTO t (id, a) VALUES … ON CONFLICT (id) DO UPDATE SET a = excluded.a
+
+    Rights, policies and triggers apply as for that statement.  But only inserted rows must satisfy the table's constraints as given, so
+    the data may omit a NOT NULL column if all rows exist.
+    """
+    _check_key(target, positions)
+    names, key = [quoted_name(column.name) for column in target.table.columns], _key_positions(target)
+    changes = ", ".join([f"{names[at]} = excluded.{names[at]}" for at in positions if at not in key])
+    row = ", ".join(["NULL"] * len(positions))
+    text = (
+        f"INSERT INTO {'.'.join(map(quoted_name, name))} AS existing ({', '.join([names[at] for at in positions])}) "
+        f"OVERRIDING SYSTEM VALUE VALUES ({row}), ({row}) ON CONFLICT ({', '.join([names[at] for at in key])}) "
+        + (f"DO UPDATE SET {changes}" if changes else "DO NOTHING")
+    )
+    tree = parse_general(text)[0].tree
+    assert isinstance(tree, exp.Insert), tree
+    CHECKS_INSERTED_ONLY.put(tree.args["conflict"])
+    return ParsedStatement(text=text, tree=tree)
+
+
+def _key_positions(target: Target) -> Sequence[int]:
+    table = target.table
+    index = table.primary if table.partition_key is None else table.declared_key or table.primary
+    return [table.columns.index(table.column_by_id(part.column_id)) for part in index.columns]
+
+
+def _check_key(target: Target, positions: Sequence[int]) -> None:
+    table, key = target.table, [target.table.columns[at] for at in _key_positions(target)]
+    if not key or any(column.hidden for column in key):
+        message = f'cannot upsert into "{table.name}": it has no primary key'
+        raise InvalidColumnReferenceError(message, hint="Add one with ALTER TABLE, or use INSERT ... ON CONFLICT with a unique index.")
+    for position, part in zip(_key_positions(target), key):
+        if position not in positions:
+            message = f'cannot upsert into "{table.name}": the data lacks column "{part.name}" of the primary key'
+            raise InvalidColumnReferenceError(message, hint="Rows are matched by all columns of the primary key.")

@@ -1,4 +1,4 @@
-"""Binds INSERT.  Its source is VALUES, parsed or as cells (`dsdb.sql.bind.queries.cell_shapes`), or a query.
+"""Binds INSERT.  Its source is VALUES, parsed or as cells (`dsdb.sql.bind.queries.long_values`), or a query.
 
 The values of a single row are the scalars of the action itself, over a source of one empty row.
 
@@ -13,7 +13,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import EXACT_COLUMNS
-from dsdb.sql.bind.queries.cell_shapes import CellColumn, parameter_table, parsed_rows
+from dsdb.sql.bind.queries.long_values import CellColumn, parameter_table, parsed_rows
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.scalars.records import without_stars
@@ -21,10 +21,9 @@ from dsdb.sql.bind.scalars.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.bind.writes.actions import WriteBinder
-from dsdb.sql.bind.writes.assignments import assign_part, assigned, generated_always, is_default
+from dsdb.sql.bind.writes.assignments import assign_part, assigned, generated_always, is_default, split_target
 from dsdb.sql.bind.writes.bound_write import Action
 from dsdb.sql.bind.writes.conflicts import bind_conflict
-from dsdb.sql.bind.writes.parts import split_target
 from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT

@@ -24,11 +24,10 @@ from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
 from dsdb.sql.bind.scalars.coerce import coerce
-from dsdb.sql.bind.stored.reading import view_query
-from dsdb.sql.bind.stored.references import reference_of
+from dsdb.sql.bind.stored.reading import reference_of, view_query
 from dsdb.sql.bind.writes.bound_write import MERGE
-from dsdb.sql.bind.writes.simple_views import why_read_only
 from dsdb.sql.bind.writes.target_table import find_relation
+from dsdb.sql.bind.writes.updatable_views import why_read_only
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, check_option_of, is_on

@@ -17,7 +17,7 @@ from typing import Any, ClassVar, Generic, NamedTuple, Protocol, Self, TypeAlias
 import msgspec
 
 from dsdb.sql.bind.context.session import Session, current_database, names_of
-from dsdb.sql.bind.definitions.named_types import replace_idle
+from dsdb.sql.bind.definitions.enum_migration import replace_idle
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.member import Member

@@ -15,8 +15,8 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.aggregates import bind_aggregate
+from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.bind.definitions.routines import bind_signature, find_routine, named_type
-from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.definitions.standard_bodies import with_stored_body
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.catalog.catalog_editor import CatalogEditor

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.bind.definitions.operators import is_visible
-from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.scalars.routines.references import referenced_routine
 from dsdb.sql.catalog.code.aggregates import MODIFICATIONS, FunctionReference, Implementation, OperatorReference
 from dsdb.sql.catalog.code.named_types import id_of_type

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
+from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.ddl.core.objects import CatalogObject

@@ -7,8 +7,8 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table, names_of
-from dsdb.sql.bind.definitions.conflict_targets import follow_constraint
 from dsdb.sql.bind.definitions.indexes import CreateIndex
+from dsdb.sql.bind.definitions.standard_bodies import follow_constraint
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor

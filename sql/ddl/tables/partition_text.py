@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
-from dsdb.sql.bind.definitions.showing.display import Display
+from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid

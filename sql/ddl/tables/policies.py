@@ -13,10 +13,10 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
+from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
+from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.policies import independent_condition
 from dsdb.sql.bind.definitions.queries import row_scope, stored_query
-from dsdb.sql.bind.definitions.showing.constraint_text import relation_name
-from dsdb.sql.bind.definitions.showing.display import display_for_dumps
 from dsdb.sql.bind.queries.from_clause import base_source
 from dsdb.sql.bind.queries.scope import Relation, policy_scope
 from dsdb.sql.bind.queries.state import Clause

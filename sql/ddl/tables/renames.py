@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.bind.context.session import names_of
-from dsdb.sql.bind.definitions.conflict_targets import follow_constraint
+from dsdb.sql.bind.definitions.standard_bodies import follow_constraint
 from dsdb.sql.bind.definitions.used_columns import with_renamed_column, with_renamed_table
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor

@@ -14,8 +14,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
+from dsdb.sql.bind.definitions.enum_migration import replace_idle
 from dsdb.sql.bind.definitions.field_renames import bindings, may_name, rename_fields
-from dsdb.sql.bind.definitions.named_types import replace_idle
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor

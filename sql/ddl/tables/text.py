@@ -8,16 +8,14 @@ Invariants:
 - The statements make an equal table, in any database.  Ids may differ.
 - They leave out the parts that a running schema change has not finished.
 
-Not here: the clauses of constraints and indexes (`dsdb.sql.bind.definitions.showing.constraint_text`).
+Not here: the clauses of constraints and indexes (`dsdb.sql.bind.definitions.deparse.constraint_text`).
 """
 
 from collections.abc import Iterator
 
 import msgspec
 
-from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
-from dsdb.sql.bind.definitions.sequences import options_text
-from dsdb.sql.bind.definitions.showing.constraint_text import (
+from dsdb.sql.bind.definitions.deparse.constraint_text import (
     Constraint,
     constraints_of,
     index_text,
@@ -25,7 +23,9 @@ from dsdb.sql.bind.definitions.showing.constraint_text import (
     shown_indexes,
     type_name,
 )
-from dsdb.sql.bind.definitions.showing.display import display_for_dumps
+from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
+from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
+from dsdb.sql.bind.definitions.sequences import options_text
 from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, SequenceDescriptor, TableDescriptor

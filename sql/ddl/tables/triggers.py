@@ -12,8 +12,8 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import constraint_names
+from dsdb.sql.bind.definitions.deparse.display import Display, display_for_dumps
 from dsdb.sql.bind.definitions.inherited_parts import row_triggers
-from dsdb.sql.bind.definitions.showing.display import Display, display_for_dumps
 from dsdb.sql.bind.definitions.triggers import read_trigger
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.catalog.catalog import Catalog

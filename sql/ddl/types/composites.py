@@ -10,7 +10,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import names_of
-from dsdb.sql.bind.definitions.showing.constraint_text import type_name
+from dsdb.sql.bind.definitions.deparse.constraint_text import type_name
 from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.catalog import Catalog

@@ -17,7 +17,7 @@ from typing import Any, Self
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.named_types import check_indexes, replace_idle, with_type_ids
+from dsdb.sql.bind.definitions.enum_migration import check_indexes, replace_idle, with_type_ids
 from dsdb.sql.bind.stored.reading import uses_type
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TypeComment, TypeGrants, TypeOwner

@@ -13,8 +13,8 @@ import duckdb
 
 from dsdb.sql import errors
 from dsdb.sql.errors import FrameOffsetError, NtileError
-from dsdb.sql.errors.files import temporary_file_error
 from dsdb.sql.resources.memory_budget import MORE_MEMORY
+from dsdb.sql.resources.temporary_files import temporary_file_error
 
 
 class EngineFaultError(Exception):

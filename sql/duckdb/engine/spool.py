@@ -20,8 +20,8 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.errors import DiskFullError, OutOfMemoryError
-from dsdb.sql.errors.files import temporary_file_error
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, Holding, tied
+from dsdb.sql.resources.temporary_files import temporary_file_error
 
 
 class Spool:

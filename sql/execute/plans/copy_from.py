@@ -1,7 +1,7 @@
 """COPY t FROM STDIN: the rows that come with a statement, as the source of a write.  Data frames come this way too.
 
     batches ─▶ cast without loss ─┬─ `loads`, batch by batch
-                                  └─ with UPSERT: a spool ─▶ INSERT … ON CONFLICT (`bind.writes.loaded_upsert`)
+                                  └─ with UPSERT: a spool ─▶ INSERT … ON CONFLICT (`bind.writes.implied_writes`)
 
 Invariants:
 - The rows are read once.  A conflict after that gives 40001, and the client must send them again.
@@ -19,7 +19,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.type_changes import column_value
-from dsdb.sql.bind.writes.loaded_upsert import upsert_statement
+from dsdb.sql.bind.writes.implied_writes import upsert_statement
 from dsdb.sql.bind.writes.target_table import Target, check_default, check_write, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right

@@ -1,8 +1,8 @@
 """The policies for INSERT, for the rows that COPY and imports write."""
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.from_clause import base_source
+from dsdb.sql.bind.queries.security_barriers import lift_policy_queries
 from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT

@@ -24,12 +24,12 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.errors.files import temporary_file_error
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import Ordered, add_run, in_order, of_span
 from dsdb.sql.execute.writes.sorted_runs import Runs
 from dsdb.sql.ports.transactions import BlockWriter, PortError
 from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
+from dsdb.sql.resources.temporary_files import temporary_file_error
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.storage.columnar.blocks.provisional import RowAction
 

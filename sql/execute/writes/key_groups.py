@@ -19,11 +19,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import trio
 
-from dsdb.sql.errors.files import temporary_file_error
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import PIECE_ROWS
 from dsdb.sql.execute.writes.sorted_runs import Runs, Span
 from dsdb.sql.resources.memory_budget import Holding
+from dsdb.sql.resources.temporary_files import temporary_file_error
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import TableRows
 

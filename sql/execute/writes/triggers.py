@@ -16,7 +16,7 @@ import msgspec
 import trio
 
 from dsdb.sql.bind.context.session import names_of
-from dsdb.sql.bind.scalars.routines.configured_calls import configuration_in
+from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
 from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers, call_of_trigger
 from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, SEARCH_UPDATE, SUPPRESS_REDUNDANT_UPDATES, TRUNCATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor

@@ -1,6 +1,6 @@
 """The signatures of the functions that describe objects and the server, such as pg_describe_object().
 
-Those in capitals give the fields or rows of a function that the binder writes with them (`bind.scalars.described_objects`).
+Those in capitals give the fields or rows of a function that the binder writes with them (`bind.scalars.catalog_functions`).
 
 Not here: how a call reaches its session (`catalog_functions`), and the results (`pg_catalog.postgres`).
 """

@@ -1,6 +1,6 @@
 """Patterns where a collation decides: ILIKE in a locale, the letters of regular expressions, and the operators of `text_pattern_ops`.
 
-Users cannot call the functions with capital names.  The binder chooses them (`dsdb.sql.bind.scalars.collated_patterns`).
+Users cannot call the functions with capital names.  The binder chooses them (`dsdb.sql.bind.scalars.overloads`).
 """
 
 import operator

@@ -6,8 +6,8 @@ Each function begins after the statement's first word, and ends before its `;`.
 import re
 from typing import TypedDict
 
+from dsdb.sql.condition_names import codes_of, is_sqlstate
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.errors.conditions import codes_of, is_sqlstate
 from dsdb.sql.parse.plpgsql.declarations import parse_scroll
 from dsdb.sql.parse.plpgsql.syntax import (
     OTHERS,

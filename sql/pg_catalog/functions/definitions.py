@@ -11,7 +11,7 @@ Not here: the statements that SHOW prints and dumps contain (`dsdb.sql.ddl.table
 
 from msgspec.structs import replace
 
-from dsdb.sql.bind.definitions.showing.constraint_text import check_text, exclusion_text, foreign_key_text, key_constraint_text, timing_text
+from dsdb.sql.bind.definitions.deparse.constraint_text import check_text, exclusion_text, foreign_key_text, key_constraint_text, timing_text
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import expression_text, parse_query
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, TableDescriptor

@@ -8,7 +8,7 @@ Invariants:
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from dsdb.sql.bind.writes.simple_views import writable_columns
+from dsdb.sql.bind.writes.updatable_views import writable_columns
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import type_oid

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import cached_property
 from typing import Any
 
-from dsdb.sql.bind.scalars.routines.configured_calls import configuration_in
+from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterator
 
 from dsdb.sql.bind.definitions.domains import check_text
 from dsdb.sql.bind.definitions.used_columns import columns_in
-from dsdb.sql.bind.writes.simple_views import writable_columns
+from dsdb.sql.bind.writes.updatable_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor

@@ -12,8 +12,8 @@ Invariants:
 
 from collections.abc import Iterator
 
-from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
-from dsdb.sql.bind.definitions.needed_keys import tables_of_needed_keys
+from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
+from dsdb.sql.bind.definitions.views import tables_of_needed_keys
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, type_oid
 from dsdb.sql.catalog.roles import ROOT_ID

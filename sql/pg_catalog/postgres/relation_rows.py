@@ -2,7 +2,7 @@
 
 from itertools import repeat
 
-from dsdb.sql.bind.definitions.showing.display import Display
+from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.bind.definitions.used_columns import columns_in_order
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from dsdb.sql.bind.definitions.showing.constraint_text import index_text, key_text
+from dsdb.sql.bind.definitions.deparse.constraint_text import index_text, key_text
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.catalog.options.operator_classes import shown_method

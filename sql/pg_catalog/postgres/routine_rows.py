@@ -6,7 +6,7 @@ Not here: the oids of built-in functions, and the texts of definitions (`dsdb.sq
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from dsdb.sql.bind.definitions.showing.display import Display
+from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA

@@ -1,7 +1,7 @@
 """Rows of pg_trigger, those of constraint triggers in pg_constraint, and the definitions of both."""
 
+from dsdb.sql.bind.definitions.deparse.constraint_text import timing_text
 from dsdb.sql.bind.definitions.inherited_parts import row_triggers
-from dsdb.sql.bind.definitions.showing.constraint_text import timing_text
 from dsdb.sql.catalog.code.triggers import BEFORE, BUILT_IN_FUNCTIONS, INSTEAD_OF, TRUNCATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, table_ids_of_trigger, trigger_oid

@@ -8,7 +8,7 @@ The rewrites have moved all conditions that may move (`plan.rewrites.filters`). 
 from collections.abc import Iterator
 from dataclasses import replace
 
-from dsdb.sql.bind.queries.barriers import barrier
+from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.ir.properties import has_unseen_spellings, is_harmless
 from dsdb.sql.ir.relational import Block, CommonTable, Compound, Derived, Query, Relational, Select, SetOperator, group_keys
 from dsdb.sql.ir.rewriting import relations_in, transformed

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
-from dsdb.sql.bind.queries.barriers import is_barrier
+from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES
 from dsdb.sql.bind.scalars.set_functions import ordinality
 from dsdb.sql.ir.properties import group_aggregates, is_grouped, window_calls

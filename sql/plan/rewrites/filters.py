@@ -4,8 +4,8 @@ from collections.abc import Sequence, Set
 from dataclasses import replace
 from functools import partial
 
-from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.from_clause import push_down
+from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.ir.implication import rejects_null

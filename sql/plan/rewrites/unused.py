@@ -4,7 +4,7 @@ from collections.abc import Mapping, Set
 from dataclasses import replace
 from typing import Any
 
-from dsdb.sql.bind.queries.barriers import is_barrier
+from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped

@@ -17,8 +17,8 @@ from functools import partial
 
 import msgspec
 
-from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
+from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.scalars.database_order import before_ordering
 from dsdb.sql.ir.properties import has_volatile, is_group_aggregate, is_grouped, is_same, is_window_call, window_calls
 from dsdb.sql.ir.relational import Output, Select, TableInput, group_keys

@@ -12,8 +12,8 @@ from dataclasses import replace
 
 import msgspec
 
-from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
+from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.ir.properties import has_volatile, is_effect, is_volatile, reads_session, takes_locks

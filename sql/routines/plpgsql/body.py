@@ -11,8 +11,8 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.routines.polymorphism import example_of, is_polymorphic
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
+from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
-from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.parse.plpgsql.statements import parse_program
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql.activation import RETURN, Activation, CompiledStatement, SetRows

@@ -1,8 +1,8 @@
 """Compiles the statements that run SQL: plain ones with INTO, PERFORM, EXECUTE, CALL, COMMIT and ROLLBACK."""
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import SqlError, SqlSyntaxError
-from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, CompiledStatement, has_extra_check
 from dsdb.sql.routines.plpgsql.queries import Query, query_of, row_type_of_result

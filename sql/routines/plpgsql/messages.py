@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
+from dsdb.sql.condition_names import RaisedError, codes_of, condition_error, is_sqlstate
 from dsdb.sql.errors import NullNotAllowedError, SqlError, SqlSyntaxError
-from dsdb.sql.errors.conditions import RaisedError, codes_of, condition_error, is_sqlstate
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement
 from dsdb.sql.routines.plpgsql.queries import Expression

@@ -11,8 +11,8 @@ from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeVar
 
 from dsdb.sql.bind.statements.nested import NestedStatement, for_variables, nested_statements
+from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import CardinalityViolationError, NullNotAllowedError, SqlError, SqlSyntaxError, UndefinedParameterError
-from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread

@@ -8,8 +8,8 @@ Invariants:
 from collections.abc import Sequence
 from typing import assert_never
 
+from dsdb.sql.condition_names import codes_of, condition_error
 from dsdb.sql.errors import SqlError
-from dsdb.sql.errors.conditions import codes_of, condition_error
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.frame import is_catchable
 from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns

@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
+from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     NullNotAllowedError,
@@ -11,7 +12,6 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     UndefinedColumnError,
 )
-from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import SIZED, Activation, Typed
 from dsdb.sql.routines.plpgsql.scopes import Reference, Scope, Variable

@@ -15,7 +15,7 @@ from typing import Any, Protocol
 import msgspec
 import pyarrow as pa
 
-from dsdb.sql.errors.notice import Notice as Notice
+from dsdb.sql.notice import Notice as Notice
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType

@@ -1,4 +1,4 @@
-"""Runs the functions of CHECK, generated columns and indexes synchronously, in any thread (`dsdb.sql.bind.context.computed_calls`).
+"""Runs the functions of CHECK, generated columns and indexes synchronously, in any thread (`dsdb.sql.bind.context.synchronous_calls`).
 
 The body compiles as for any other call.  Its frame plans each query for the row executor, and has neither a transaction nor a client.  Such
 coroutines never wait, so they are driven here, and not by trio.

@@ -1,6 +1,6 @@
 """REGCONFIG.  A value is the name of a built-in configuration, so it means the same on every node.
 
-Not here: the configurations of users (`dsdb.sql.bind.scalars.routines.configured_calls`).
+Not here: the configurations of users (`dsdb.sql.bind.scalars.routines.search_configurations`).
 """
 
 import struct

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 import dsdb
-from dsdb.sql.bind.queries import cell_shapes as shapes
+from dsdb.sql.bind.queries import long_values as shapes
 from dsdb.sql.parse import parser, tokenizer
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.text.scanner import statement_spans

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, ClassVar, Protocol, TypeVar
 
 if TYPE_CHECKING:
-    from dsdb.sql.errors.notice import Notice
+    from dsdb.sql.notice import Notice
 
 CONTEXT_CHARS_MAX = 20_000
 """The context of an error leaves out the outer calls beyond this length."""

@@ -4,8 +4,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
-from dsdb.sql.bind.stored.reading import marked_tree
-from dsdb.sql.bind.stored.references import reference_of
+from dsdb.sql.bind.stored.reading import marked_tree, reference_of
 from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import check_option_of

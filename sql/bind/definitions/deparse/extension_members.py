@@ -15,7 +15,7 @@ Some forms have no place for a schema, so they are written out, if they need one
 Invariants:
 - No value changes, unless an operand that is written twice is volatile.
 
-Not here: the schemas of types and of names that only an extension has (`showing`, `routine_names`).
+Not here: the schemas of types and of names that only an extension has (`display`, `routine_names`).
 """
 
 from collections.abc import Callable, Sequence
@@ -23,7 +23,7 @@ from functools import reduce
 
 from sqlglot import exp
 
-from dsdb.sql.bind.definitions.showing.operand_types import column_types, is_query, quantified, type_seen
+from dsdb.sql.bind.definitions.deparse.operand_types import column_types, is_query, quantified, type_seen
 from dsdb.sql.bind.facts import OF_EXTENSION
 from dsdb.sql.bind.stored.expression_printer import are_typed_alike
 from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, UsingPair, sighting_of

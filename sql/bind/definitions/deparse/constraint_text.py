@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from dsdb.sql.bind.definitions.showing.display import Display, display_for_dumps
+from dsdb.sql.bind.definitions.deparse.display import Display, display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.named_types import named_type
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor

@@ -22,8 +22,7 @@ from dsdb.sql.bind.definitions.stored_texts import resolved, stored_text
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.object_names import used_types
 from dsdb.sql.bind.stored.printer import parse_query
-from dsdb.sql.bind.stored.reading import stored_tree, trigger_condition
-from dsdb.sql.bind.stored.references import named_tables
+from dsdb.sql.bind.stored.reading import named_tables, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog_editor import CatalogEditor

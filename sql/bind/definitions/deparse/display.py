@@ -1,10 +1,5 @@
 """Shows stored expressions and queries as SQL with the present names of all objects.
 
-    stored            SELECT t.a FROM public.t
-    t renamed         SELECT u.a FROM public.u
-    a renamed, too    SELECT u.b AS a FROM public.u
-    the same with USING, NATURAL, or a text of a released version:     SELECT a FROM (SELECT u.b AS a FROM public.u) AS t
-
 Invariants:
 - A shown text defines an equal expression or query, in a session with the search_path that it was shown for.
 - A query that is created from the text for a dump is shown as the same text.
@@ -19,13 +14,13 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.context.session import Session
+from dsdb.sql.bind.definitions.deparse.extension_members import mark_extension_members, write_out_operators
+from dsdb.sql.bind.definitions.deparse.implicit_casts import put_implicit_casts
+from dsdb.sql.bind.definitions.deparse.operand_types import watch
+from dsdb.sql.bind.definitions.deparse.query_names import branches_of, put_item_names, put_output_names, put_sort_keys
+from dsdb.sql.bind.definitions.deparse.table_names import TableRenamer, aliased, put_written_names, qualified_column
 from dsdb.sql.bind.definitions.operators import is_visible
 from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
-from dsdb.sql.bind.definitions.showing.extension_members import mark_extension_members, write_out_operators
-from dsdb.sql.bind.definitions.showing.implicit_casts import put_implicit_casts
-from dsdb.sql.bind.definitions.showing.operand_types import watch
-from dsdb.sql.bind.definitions.showing.query_names import branches_of, put_item_names, put_output_names, put_sort_keys
-from dsdb.sql.bind.definitions.showing.written_tables import put_written_names
 from dsdb.sql.bind.definitions.standard_bodies import bind_body_statement
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, TAKES_JSON_PATH
@@ -39,7 +34,6 @@ from dsdb.sql.bind.stored.printer import expression_text, line_text, query_text
 from dsdb.sql.bind.stored.reading import (
     body_statements,
     default_tree,
-    own_columns,
     policy_condition,
     row_columns,
     stored_tree,
@@ -47,7 +41,6 @@ from dsdb.sql.bind.stored.reading import (
     view_query,
     with_present_types,
 )
-from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.bind.stored.routine_names import put_routine_names
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.bind.writes.triggers import condition_scope
@@ -59,7 +52,6 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
-from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import SqlError
@@ -68,7 +60,6 @@ from dsdb.sql.parse.dialect.nodes import PrefixOperator, UserOperator, symbol_of
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import copy_of, find, find_all, walk
-from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.times.time_fields import clock_word
@@ -227,7 +218,7 @@ class Display(NamedTuple):
         put_constant_names(tree, self.names)
         put_type_names(tree, self.names)
         put_collation_names(tree, self.names)
-        _Tables(tree, self.names).put_names()
+        TableRenamer(tree, self.names).put_names()
         if self.style is not Style.PLAIN:
             _cast_json_paths(tree)
             _qualify_extensions(tree, self.names)
@@ -313,7 +304,7 @@ def _with_argument_names(tree: exp.Expr, routine: RoutineDescriptor) -> exp.Expr
     for node in [] if routine.name in items else list(find_all(tree, exp.Parameter)):
         name = routine.inputs[int(node.name) - 1].name
         if name and node.find_ancestor(exp.Order, exp.Group, exp.Distinct) is None:
-            node.replace(_column(routine.name, name) if items else exp.Column(this=identifier(name)))
+            node.replace(qualified_column(routine.name, name) if items else exp.Column(this=identifier(name)))
     return tree
 
 
@@ -322,102 +313,6 @@ def display_for_dumps(catalog: Catalog, table: TableDescriptor) -> Display:
     database = catalog.descriptor("database", table.database_id)
     # System tables are in no database.
     return Display(Names(catalog, table.database_id, "" if database is None else database.name, ()))
-
-
-class _Tables:
-    """Gives the tables of a stored tree, and their columns, their present names."""
-
-    def __init__(self, tree: exp.Expr, names: Names) -> None:
-        self._tree = tree
-        self._names = names
-        self._own = set() if isinstance(tree, (exp.Query, exp.Values, *WRITES)) else set(map(id, own_columns(tree)))
-        self._columns = [node for node in find_all(tree, exp.Column) if id(node) not in self._own]
-        self._bare = self._bare_names(tree)
-        self._ctes = {cte.alias for cte in find_all(tree, exp.CTE)}
-        self._aliases = {alias.name for alias in find_all(tree, exp.TableAlias)}
-
-    def put_names(self) -> None:
-        """Change the tree in place."""
-        by_name: dict[str, list[exp.Table]] = {}
-        for node in find_all(self._tree, exp.Table):
-            by_name.setdefault(node.alias_or_name, []).append(node)
-        taken = {*by_name, *self._aliases, *self._bare}
-        for name, nodes in by_name.items():
-            references = [reference_of(node) for node in nodes]
-            others = sum(alias.name == name for alias in find_all(self._tree, exp.TableAlias)) - sum(bool(node.alias) for node in nodes)
-            # Then `name.column` certainly is a column of this table.
-            is_sure = not others and len({each and each.table_id for each in references}) == 1
-            qualified = [column for column in self._columns if column.table == name and not column.is_star] if is_sure else None
-            found = [(node, each, table) for node, each in zip(nodes, references) if each and (table := self._table_of(each))]
-            if found and qualified is not None and not any(self._is_misread(*each) for each in found):
-                table = found[0][2]
-                is_free = not any(node.alias for node in nodes) and table.name not in taken and name not in self._bare
-                taken.add(table.name)
-                renames = {old: table.column_by_id(number).name for _, each, _ in found for number, old in each.columns}
-                for column in qualified:
-                    _rename(column, table.name if is_free else name, renames.get(column.name, column.name))
-                for node in nodes:
-                    self._put_name(node, table, alias=None if is_free else name)
-            else:
-                for node, reference, table in found:
-                    self._put_columns(node, reference, table)
-
-    def _table_of(self, reference: ViewReference) -> TableDescriptor | None:
-        return self._names.catalog.table_by_id(reference.table_id)
-
-    def _bare_names(self, tree: exp.Expr) -> set[str]:
-        """Return the names without a table, which could stand for the column of any table."""
-        names = {node.name for node in find_all(tree, exp.Column) if not node.table and id(node) not in self._own}
-        return names | {name.name for join in find_all(tree, exp.Join) for name in join.args.get("using") or ()}
-
-    def _is_misread(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> bool:
-        """Tell whether renamed or unused columns may change the meaning of a query, even if its qualified names follow them."""
-        present = {(column.column_id, column.name) for column in table.columns if not column.hidden}
-        changed = {name for _, name in present.symmetric_difference(reference.columns)}
-        reader = node.find_ancestor(exp.Select) or self._tree
-        takes_all = any(join.args.get("method") for join in find_all(reader, exp.Join)) or any(
-            item.is_star for select in find_all(reader, exp.Select) for item in select.expressions
-        )
-        return bool(changed and (takes_all or node.alias_column_names or changed & self._bare_names(reader)))
-
-    def _put_name(self, node: exp.Table, table: TableDescriptor, *, alias: str | None) -> None:
-        if alias not in (None, table.name) and not node.alias:
-            node.set("alias", exp.TableAlias(this=copy_of(node.this)))
-        if node.name != table.name:
-            node.set("this", identifier(table.name))
-        is_visible = self._names.relation((table.name,)) == table and table.name not in self._ctes
-        node.set("db", None if is_visible else identifier(self._names.schema_of(table)))
-
-    def _put_columns(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> None:
-        """Name a table, in a sub-query that has its columns under their stored names if these have changed."""
-        is_renamed = any(table.column_by_id(number).name != old for number, old in reference.columns)
-        if not is_renamed and not self._is_misread(node, reference, table):
-            self._put_name(node, table, alias=node.alias_or_name)
-            return
-        alias, joins = node.args.get("alias") or exp.TableAlias(this=copy_of(node.this)), node.args.get("joins")
-        inner = exp.Table(this=copy_of(node.this), sample=node.args.get("sample"))
-        self._put_name(inner, table, alias=None)
-        outputs = [_aliased(_column(table.name, table.column_by_id(number).name), old) for number, old in reference.columns]
-        select = exp.Select(expressions=outputs or [exp.Literal.number(1)], from_=exp.From(this=inner))
-        node.replace(exp.Subquery(this=select, alias=alias, joins=joins))
-
-
-def _rename(column: exp.Column, table: str, name: str) -> None:
-    """Give a column other names.  As an output of a query it keeps its old one."""
-    old = column.name
-    if column.table != table:
-        column.set("table", identifier(table))
-    column.set("db", None)
-    column.set("catalog", None)
-    if name == old:
-        return
-    item: exp.Expr = column
-    while item.parent is not None and not isinstance(item.parent, exp.Select):
-        item = item.parent
-    before = output_name(item, None) if item.arg_key == "expressions" else None
-    column.set("this", identifier(name))
-    if before is not None and output_name(item, None) != before:
-        item.replace(_aliased(copy_of(item), before))
 
 
 def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
@@ -433,7 +328,7 @@ def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
         return _wrapped(tree, view, names)
     for branch in branches_of(tree):
         if isinstance(branch, exp.Select) and (branch is first or not _sorts_by_name(branch)) and len(branch.expressions) == len(names):
-            branch.set("expressions", [_aliased(item.unalias(), name) for item, name in zip(branch.expressions, names)])
+            branch.set("expressions", [aliased(item.unalias(), name) for item, name in zip(branch.expressions, names)])
     return tree
 
 
@@ -443,13 +338,5 @@ def _sorts_by_name(query: exp.Select) -> bool:
 
 def _wrapped(tree: exp.Expr, view: TableDescriptor, names: list[str]) -> exp.Expr:
     alias = exp.TableAlias(this=identifier(view.name), columns=list(map(identifier, names)))
-    outputs = [_column(view.name, name) for name in names]
+    outputs = [qualified_column(view.name, name) for name in names]
     return exp.Select(expressions=outputs, from_=exp.From(this=exp.Subquery(this=tree, alias=alias)))
-
-
-def _column(table: str, name: str) -> exp.Column:
-    return exp.Column(this=identifier(name), table=identifier(table))
-
-
-def _aliased(item: exp.Expr, name: str) -> exp.Expr:
-    return item if isinstance(item, exp.Column) and item.name == name else exp.Alias(this=item, alias=identifier(name))

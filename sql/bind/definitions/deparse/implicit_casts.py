@@ -15,8 +15,8 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.definitions.showing.operand_types import is_query, quantified, type_seen
-from dsdb.sql.bind.definitions.showing.query_names import branches_of, shows_names
+from dsdb.sql.bind.definitions.deparse.operand_types import is_query, quantified, type_seen
+from dsdb.sql.bind.definitions.deparse.query_names import branches_of, shows_names
 from dsdb.sql.bind.facts import KNOWN_TYPE, TAKES_JSON_PATH
 from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, sighting_of
 from dsdb.sql.bind.stored.object_names import type_of_name

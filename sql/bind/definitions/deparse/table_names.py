@@ -1,0 +1,196 @@
+"""Gives the tables that a stored statement reads or writes, and their columns, their current names.
+
+stored            SELECT t.a FROM public.t
+t renamed         SELECT u.a FROM public.u
+a renamed, too    SELECT u.b AS a FROM public.u
+the same with USING, NATURAL, or a text of a released version:     SELECT a FROM (SELECT u.b AS a FROM public.u) AS t
+
+stored            UPDATE public.t SET a = t.a + 1
+both renamed      UPDATE u AS t SET b = t.b + 1
+"""
+
+from collections.abc import Iterator
+
+from sqlglot import exp
+
+from dsdb.sql.bind.definitions.stored_texts import identifier
+from dsdb.sql.bind.facts import REFERENCE
+from dsdb.sql.bind.queries.output_names import output_name
+from dsdb.sql.bind.stored.reading import own_columns, reference_of
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
+from dsdb.sql.parse.trees import copy_of, find_all
+from dsdb.sql.parse.writes import WRITES, target_of, writes_in
+
+
+class TableRenamer:
+    """Gives the tables of a stored tree, and their columns, their present names."""
+
+    def __init__(self, tree: exp.Expr, names: Names) -> None:
+        self._tree = tree
+        self._names = names
+        self._own = set() if isinstance(tree, (exp.Query, exp.Values, *WRITES)) else set(map(id, own_columns(tree)))
+        self._columns = [node for node in find_all(tree, exp.Column) if id(node) not in self._own]
+        self._bare = self._bare_names(tree)
+        self._ctes = {cte.alias for cte in find_all(tree, exp.CTE)}
+        self._aliases = {alias.name for alias in find_all(tree, exp.TableAlias)}
+
+    def put_names(self) -> None:
+        """Change the tree in place."""
+        by_name: dict[str, list[exp.Table]] = {}
+        for node in find_all(self._tree, exp.Table):
+            by_name.setdefault(node.alias_or_name, []).append(node)
+        taken = {*by_name, *self._aliases, *self._bare}
+        for name, nodes in by_name.items():
+            references = [reference_of(node) for node in nodes]
+            others = sum(alias.name == name for alias in find_all(self._tree, exp.TableAlias)) - sum(bool(node.alias) for node in nodes)
+            # Then `name.column` certainly is a column of this table.
+            is_sure = not others and len({each and each.table_id for each in references}) == 1
+            qualified = [column for column in self._columns if column.table == name and not column.is_star] if is_sure else None
+            found = [(node, each, table) for node, each in zip(nodes, references) if each and (table := self._table_of(each))]
+            if found and qualified is not None and not any(self._is_misread(*each) for each in found):
+                table = found[0][2]
+                is_free = not any(node.alias for node in nodes) and table.name not in taken and name not in self._bare
+                taken.add(table.name)
+                renames = {old: table.column_by_id(number).name for _, each, _ in found for number, old in each.columns}
+                for column in qualified:
+                    _rename(column, table.name if is_free else name, renames.get(column.name, column.name))
+                for node in nodes:
+                    self._put_name(node, table, alias=None if is_free else name)
+            else:
+                for node, reference, table in found:
+                    self._put_columns(node, reference, table)
+
+    def _table_of(self, reference: ViewReference) -> TableDescriptor | None:
+        return self._names.catalog.table_by_id(reference.table_id)
+
+    def _bare_names(self, tree: exp.Expr) -> set[str]:
+        """Return the names without a table, which could stand for the column of any table."""
+        names = {node.name for node in find_all(tree, exp.Column) if not node.table and id(node) not in self._own}
+        return names | {name.name for join in find_all(tree, exp.Join) for name in join.args.get("using") or ()}
+
+    def _is_misread(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> bool:
+        """Tell whether renamed or unused columns may change the meaning of a query, even if its qualified names follow them."""
+        present = {(column.column_id, column.name) for column in table.columns if not column.hidden}
+        changed = {name for _, name in present.symmetric_difference(reference.columns)}
+        reader = node.find_ancestor(exp.Select) or self._tree
+        takes_all = any(join.args.get("method") for join in find_all(reader, exp.Join)) or any(
+            item.is_star for select in find_all(reader, exp.Select) for item in select.expressions
+        )
+        return bool(changed and (takes_all or node.alias_column_names or changed & self._bare_names(reader)))
+
+    def _put_name(self, node: exp.Table, table: TableDescriptor, *, alias: str | None) -> None:
+        if alias not in (None, table.name) and not node.alias:
+            node.set("alias", exp.TableAlias(this=copy_of(node.this)))
+        if node.name != table.name:
+            node.set("this", identifier(table.name))
+        is_visible = self._names.relation((table.name,)) == table and table.name not in self._ctes
+        node.set("db", None if is_visible else identifier(self._names.schema_of(table)))
+
+    def _put_columns(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> None:
+        """Name a table, in a sub-query that has its columns under their stored names if these have changed."""
+        is_renamed = any(table.column_by_id(number).name != old for number, old in reference.columns)
+        if not is_renamed and not self._is_misread(node, reference, table):
+            self._put_name(node, table, alias=node.alias_or_name)
+            return
+        alias, joins = node.args.get("alias") or exp.TableAlias(this=copy_of(node.this)), node.args.get("joins")
+        inner = exp.Table(this=copy_of(node.this), sample=node.args.get("sample"))
+        self._put_name(inner, table, alias=None)
+        outputs = [aliased(qualified_column(table.name, table.column_by_id(number).name), old) for number, old in reference.columns]
+        select = exp.Select(expressions=outputs or [exp.Literal.number(1)], from_=exp.From(this=inner))
+        node.replace(exp.Subquery(this=select, alias=alias, joins=joins))
+
+
+def _rename(column: exp.Column, table: str, name: str) -> None:
+    """Give a column other names.  As an output of a query it keeps its old one."""
+    old = column.name
+    if column.table != table:
+        column.set("table", identifier(table))
+    column.set("db", None)
+    column.set("catalog", None)
+    if name == old:
+        return
+    item: exp.Expr = column
+    while item.parent is not None and not isinstance(item.parent, exp.Select):
+        item = item.parent
+    before = output_name(item, None) if item.arg_key == "expressions" else None
+    column.set("this", identifier(name))
+    if before is not None and output_name(item, None) != before:
+        item.replace(aliased(copy_of(item), before))
+
+
+def qualified_column(table: str, name: str) -> exp.Column:
+    """Make the node `table.name`."""
+    return exp.Column(this=identifier(name), table=identifier(table))
+
+
+def aliased(item: exp.Expr, name: str) -> exp.Expr:
+    """Give an output an alias, unless it is a column of that name."""
+    return item if isinstance(item, exp.Column) and item.name == name else exp.Alias(this=item, alias=identifier(name))
+
+
+# ---- Written tables ----
+
+
+def put_written_names(tree: exp.Expr, names: Names) -> None:
+    """Change a tree in place.  The written tables lose their references."""
+    for write in writes_in(tree):
+        node = target_of(write)
+        reference = reference_of(node)
+        table = None if reference is None else names.catalog.table_by_id(reference.table_id)
+        if reference is None or table is None:
+            continue
+        present = {old: table.column_by_id(number).name for number, old in reference.columns}
+        for name in [name for name in _column_names(write, node.alias_or_name) if present.get(name.name, name.name) != name.name]:
+            if isinstance(name.parent, exp.Column) and isinstance(name.parent.parent, exp.Returning | exp.Select):
+                column = name.parent
+                column.replace(exp.Alias(alias=identifier(name.name))).set("this", column)
+            name.replace(identifier(present[name.name]))
+        if node.name != table.name:
+            node.set("alias", node.args.get("alias") or exp.TableAlias(this=copy_of(node.this)))
+            node.set("this", identifier(table.name))
+        node.set("db", None if names.relation((table.name,)) == table else identifier(names.schema_of(table)))
+        REFERENCE.remove(node)
+
+
+def _column_names(write: exp.Expr, alias: str) -> Iterator[exp.Identifier]:
+    """Yield the names of the written table's columns in a statement."""
+    for part in find_all(write, exp.Insert, exp.Update, exp.OnConflict):
+        if part.find_ancestor(exp.CTE) is not write.find_ancestor(exp.CTE):
+            continue
+        if isinstance(part, exp.Insert):
+            listed = part.this.expressions if isinstance(part.this, exp.Schema | exp.Tuple) else []
+        else:
+            sides = [each.this for each in part.expressions]
+            listed = [item for side in sides for item in (side.expressions if isinstance(side, exp.Tuple) else [side])]
+        yield from [first for item in listed if (first := item.find(exp.Identifier, bfs=False)) is not None]
+        for key in filter(None, [*(part.args.get("conflict_keys") or ()), part.args.get("index_predicate")]):
+            yield from [column.this for column in find_all(key, exp.Column)]
+    returning, others = write.args.get("returning"), {each.alias_or_name for each in find_all(write, exp.Table, exp.Subquery)}
+    versions = {returning.text(word) or word for word in ROW_VERSIONS} - others if returning else set()
+    for column in find_all(write, exp.Column):
+        if column.table in (alias, "excluded", *versions) and not column.is_star and _owner(column) is write and not _is_assigned(column):
+            yield column.this
+
+
+def _owner(column: exp.Column) -> exp.Expr | None:
+    """Return the innermost query with an item that a column's qualifier names, or else the write around it."""
+    around = column.find_ancestor(exp.Select, exp.CTE)
+    while isinstance(around, exp.Select):
+        if any(each.parent_select is around and each.alias_or_name == column.table for each in find_all(around, exp.Table, exp.Subquery)):
+            return around
+        around = around.find_ancestor(exp.Select, exp.CTE)
+    return column.root() if around is None else around.this
+
+
+def _is_assigned(column: exp.Column) -> bool:
+    """Tell whether a dotted name is a field on the left of SET, and no qualified column."""
+    pair = column.parent
+    return (
+        column.arg_key == "this"
+        and pair is not None
+        and pair.arg_key == "expressions"
+        and isinstance(pair.parent, exp.Update | exp.OnConflict)
+    )
