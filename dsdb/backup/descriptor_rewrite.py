@@ -23,7 +23,7 @@ import trio
 
 from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, NewIds, ids_in
-from dsdb.sql.bind.definitions.inherited_parts import released
+from dsdb.sql.bind.definitions.inherited_parts import detached
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -194,7 +194,7 @@ class DescriptorRewrite:
             if isinstance(part, TableDescriptor) and part.table_id in only:
                 if part.partition_of is not None and part.partition_of.parent_id not in only:
                     self.notices.append(warning(f"{self._path(part)} is restored as a table of its own, without its parent"))
-                    part = released(part, self._old.ancestors(part.table_id)[0])
+                    part = detached(part, self._old.ancestors(part.table_id)[0])
                 left += [f"{key.name} of {self._path(part)}" for key in part.foreign_keys if key.parent_id not in only]
                 parts.append(_replace(part, foreign_keys=tuple([key for key in part.foreign_keys if key.parent_id in only])))
             elif isinstance(part, SequenceDescriptor) and part.owner_table_id not in only:

@@ -23,6 +23,7 @@ from dsdb.backup.row_source import stored_values
 from dsdb.backup.table_files import read_rows
 from dsdb.backup.threads import in_thread
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
@@ -145,7 +146,7 @@ async def _check_definitions(link: Link, rows: dict[int, Rows], execution: Execu
     if missing and not has_roles:
         notices.append(warning(f"create these roles before a restore, which do not exist here: {', '.join(missing)}"))
     catalog = await _made(definitions, is_whole=link.saved.is_whole)
-    binder = StatementBinder(catalog, SessionState(), (), 0)
+    binder = StatementBinder(catalog, SessionState(), never_run)
     for table in catalog.tables(FIRST_DATABASE_ID):
         index_writer(table, binder)
         await trio.lowlevel.checkpoint()

@@ -37,7 +37,7 @@ from dsdb.backup.threads import in_thread
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
-from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
@@ -339,7 +339,7 @@ class _Load:
         table = self._table(execution.catalog)
         self._source = self._source or RowSource(self._rows, self._old, table, self._oids)
         batches: Iterator[pa.RecordBatch] = self._source.batches(files)
-        binder = StatementBinder(execution.catalog, execution.session, (), 0)
+        binder = execution.binder()
         async with open_changes(TableWriter(table, []) if self.defers_indexes else index_writer(table, binder), execution) as changes:
             while (batch := await in_thread(next, batches, None)) is not None:
                 await changes.write(None, batch)
@@ -356,8 +356,8 @@ class _Load:
         """Load the indexes as CREATE INDEX does: in the open transaction, or in many of their own.  Raises SqlErrors."""
         await execution.check_and_release_catalog()
         table, services = self._table(execution.catalog), execution.services
-        binder = StatementBinder(execution.catalog, execution.session, (), 0)
-        target = Target(table, binder.database.name)
+        binder = execution.binder()
+        target = WriteTarget(table, binder.database.name)
 
         def is_due(catalog: Catalog) -> bool:
             if self._table(catalog).indexes != table.indexes:
@@ -391,7 +391,7 @@ class _Load:
 
 def index_writer(table: TableDescriptor, binder: StatementBinder) -> TableWriter:
     """Return a writer of a table's rows and index entries.  Raises SqlErrors."""
-    target = Target(table, binder.database.name)
+    target = WriteTarget(table, binder.database.name)
     return TableWriter(table, [bind_index(index, target, binder) for index in table.indexes])
 
 

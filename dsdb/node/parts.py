@@ -24,16 +24,7 @@ from dsdb.coordinator.view import NodeState
 from dsdb.env import Address, Clock, Network, Offload
 from dsdb.env.processor import Processor
 from dsdb.env.tasks import BackgroundTasks, Work
-from dsdb.flow import (
-    LEADERS,
-    PART,
-    ExchangeBuffers,
-    FragmentRunner,
-    Gatherer,
-    LeaderLookup,
-    LocalReader,
-    PartJoiner,
-)
+from dsdb.flow import LEADERS, PART, ExchangeBuffers, FragmentRunner, Gatherer, LeaderLookup, LocalReader, PartJoiner
 from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
 from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, RowTtlJobs, SchemaChanges, VersionCollector, VersionHolds
 from dsdb.jobs.subscriptions import Subscriptions
@@ -86,6 +77,7 @@ from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.statements.nested.computed import compile_call
 from dsdb.sql.statements.nested.runner import NestedStatements
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.store.store import Store
@@ -419,6 +411,7 @@ class NodeParts:
             nested=NestedStatements(planner),
             effects=EFFECTS,
             run_job=lambda session, statement, job: self.executor.run_job(session, statement, job),
+            compile_call=compile_call,
             publishers=(publishers := PostgresPublishers()),
             catalogs=self.leases,
             begin=self.transactions.begin,

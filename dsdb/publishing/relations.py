@@ -24,7 +24,7 @@ from dsdb.protocol.postgres.values import encoder
 from dsdb.publishing.sources import Source
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.publications import FILTER_USE
-from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.object_ids import object_oid, type_oid
 from dsdb.sql.catalog.published_tables import FULL_IDENTITY, identity_columns
@@ -61,7 +61,7 @@ class ValueForms:
 
     def binder(self) -> StatementBinder:
         """Return a binder for stored expressions."""
-        return StatementBinder(self._execution.catalog, self._execution.session, (), 0)
+        return self._execution.binder()
 
     def name(self, text: str) -> bytes:
         """Encode a name.  Raises UntranslatableCharacterError."""
@@ -131,7 +131,7 @@ class Relation:
 
     def _compiled(self, texts: Sequence[str]) -> Callable[[Row], bool]:
         binder, table = self._forms.binder(), self.source.table
-        target = Target(table, binder.database.name)
+        target = WriteTarget(table, binder.database.name)
         tests = [binder.compile(binder.bind_stored(text, FILTER_USE, table, target.stored_scope), target.columns) for text in texts]
         return lambda row: any(test(row, ()) is True for test in tests)
 
@@ -140,7 +140,7 @@ class Relation:
         """The indexes, except the primary one, in which the subscriber would refuse a row because of another one."""
         table, binder = self.source.table, self._forms.binder()
         indexes = [index for index in table.indexes if index.unique or index.exclusion]
-        return [bind_index(index, Target(table, binder.database.name), binder) for index in indexes]
+        return [bind_index(index, WriteTarget(table, binder.database.name), binder) for index in indexes]
 
     def publishes(self, command: str, row: Row) -> bool:
         """Tell whether a command is published for a row.  Raises the errors of a row filter."""

@@ -7,7 +7,7 @@ from dsdb.sql.bind.context.session import current_database, find_table, find_tab
 from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of
 from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.stored_texts import without_path
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.roles import Right
@@ -238,7 +238,7 @@ async def _index_consistency(execution: Execution, binder: StatementBinder) -> _
     for database in catalog.databases():
         own = binder.in_database(database)
         for table in catalog.tables(database.database_id):
-            target = Target(table, database.name)
+            target = WriteTarget(table, database.name)
             rows += [(None, None, found.problem) for found in await compare_indexes(target, own, execution.services, execution.txn)]
     return _PROBLEM, rows
 

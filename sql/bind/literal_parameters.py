@@ -31,19 +31,19 @@ from dsdb.storage.datum import INT64_MAX, Datum
 
 KIND, DIGITS, VALUE = range(3)
 """What a plan needs to know of a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits or items; or all."""
-STAND_IN = 10**40
+PLACEHOLDER_MIN = 10**40
 """Numbers from here on hide the values of literals from the binder.  No type but DECIMAL holds them."""
 
-Step: TypeAlias = tuple[int | None, Callable[[Any], Datum]]
+LiteralStep: TypeAlias = tuple[int | None, Callable[[Any], Datum]]
 """Appends to the values of a run what a function makes of the value at an index; without an index, of all values."""
 
 
-class UnfitLiteralError(Exception):
+class LiteralMismatchError(Exception):
     """A literal does not fit the plan of its fingerprint.  Only the exact text tells the error, or the meaning."""
 
 
 def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...], list[Datum]]:
-    """Return what a plan's key has of some literals, and their values.  Raises UnfitLiteralError."""
+    """Return what a plan's key has of some literals, and their values.  Raises LiteralMismatchError."""
     key: list[object] = []
     values: list[Datum] = []
     for text, need in zip(texts, needs):
@@ -51,7 +51,7 @@ def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...
             key.append(text)
             values.append(None)
         elif text[0] == "'":
-            key.append(need and _outline(text))
+            key.append(need and _type_hint(text))
             values.append(string_value(text))
         elif "." in text:
             values.append(decimal := Decimal(text))
@@ -59,23 +59,23 @@ def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...
         else:
             values.append(number := int(text))
             if number > INT64_MAX:
-                raise UnfitLiteralError
+                raise LiteralMismatchError
             key.append((number < 2**31, len(str(number))) if need else number < 2**31)
     return tuple(key), values
 
 
-def _outline(string: str) -> object:
+def _type_hint(string: str) -> object:
     """Return what usually decides the length of an array in quotes, or the precision of a number.  The steps check it."""
     return (string.count(","), string == "'{}'") if string[1] == "{" else (len(string), string.find("."), string.find("0") in (1, 2))
 
 
-def take_steps(steps: Sequence[Step], values: list[Datum]) -> list[Datum]:
-    """Append the results of some steps to the values of literals, and return all.  Raises UnfitLiteralError."""
+def apply_steps(steps: Sequence[LiteralStep], values: list[Datum]) -> list[Datum]:
+    """Append the results of some steps to the values of literals, and return all.  Raises LiteralMismatchError."""
     try:
         for index, function in steps:
             values.append(function(values if index is None else values[index]))
     except SqlError:
-        raise UnfitLiteralError from None
+        raise LiteralMismatchError from None
     return values
 
 
@@ -89,7 +89,7 @@ class LiteralParameters:
         self.count = count
         self.values = values
         self.slots = [Slot(self, index) for index in range(len(values))]
-        self.steps: list[Step] = []
+        self.steps: list[LiteralStep] = []
         self.is_open = True
 
     def close(self) -> None:
@@ -145,7 +145,7 @@ class Slot:
         return self._node(self._place(node), NUMERIC)
 
     def converted(self, node: Scalar, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> Scalar:
-        """See `converted`.  Raises UnfitLiteralError."""
+        """See `converted`.  Raises LiteralMismatchError."""
         literals, index = self._literals, self._place(node)
         if function is not None:
             index = self._step(index, function)
@@ -156,17 +156,17 @@ class Slot:
         return self._node(self._checked(index, type_), decided)
 
     def computed(self, operands: Sequence[Scalar], type_: SqlType, make: Callable[..., Datum]) -> Scalar:
-        """See `of_literals`.  Raises UnfitLiteralError."""
+        """See `fold_literals`.  Raises LiteralMismatchError."""
         sources = [(None, constant_of(each)) if isinstance(each, Constant) else (self._place(each), None) for each in operands]
         index = self._step(None, lambda values: make(*[value if place is None else values[place] for place, value in sources]))
         return Slot(self._literals, index, [slot_of(each) for each in operands if not isinstance(each, Constant)])._node(index, type_)
 
     def items_of(self, array: Scalar, element: SqlType) -> list[Scalar]:
-        """Make the nodes of the items of an array.  Raises UnfitLiteralError if one is NULL."""
+        """Make the nodes of the items of an array.  Raises LiteralMismatchError if one is NULL."""
         index = self._checked(self._place(array), lambda items: (len(items), None in items))
         items: Any = self._literals.values[index]
         if None in items:
-            raise UnfitLiteralError
+            raise LiteralMismatchError
         self._digit_uses += 1
         return [self._node(self._step(index, itemgetter(at)), element) for at in range(len(items))]
 
@@ -176,7 +176,7 @@ class Slot:
 
         def checked(value: Datum) -> Datum:
             if property_of(value) != expected:
-                raise UnfitLiteralError
+                raise LiteralMismatchError
             return value
 
         return self._step(index, checked)
@@ -184,7 +184,7 @@ class Slot:
     def _step(self, index: int | None, function: Callable[[Any], Datum]) -> int:
         literals = self._literals
         literals.steps.append((index, function))
-        return len(take_steps(literals.steps[-1:], literals.values)) - 1
+        return len(apply_steps(literals.steps[-1:], literals.values)) - 1
 
     def _place(self, node: Scalar) -> int:
         assert isinstance(node, Parameter), node
@@ -214,7 +214,7 @@ def converted(node: Scalar, function: Callable[[Any], Datum] | None, type_: SqlT
     return constant(value, type_ if isinstance(type_, SqlType) else type_(value))
 
 
-def of_literals(operands: Sequence[Scalar], type_: SqlType, make: Callable[..., Datum]) -> Scalar | None:
+def fold_literals(operands: Sequence[Scalar], type_: SqlType, make: Callable[..., Datum]) -> Scalar | None:
     """Compute a value from literals and constants, without pinning any.  Return None if there is no literal, or another operand."""
     literals = list(filter(is_literal, operands))
     if not literals or len(literals) + sum([isinstance(each, Constant) for each in operands]) < len(operands):

@@ -27,7 +27,7 @@ from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.sequence_rows import delete_mark
-from dsdb.sql.catalog.stored.type_copies import with_present_types
+from dsdb.sql.catalog.stored.type_copies import with_current_types
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -66,7 +66,7 @@ class SessionCatalog(Catalog):
     def __init__(self, shared: Catalog, objects: Mapping[tuple[str, int], Any]) -> None:
         # ALTER TYPE in other sessions cannot reach these tables.
         merged = shared.with_objects(objects)
-        tables = {key: with_present_types(each, merged) for key, each in objects.items() if isinstance(each, TableDescriptor)}
+        tables = {key: with_current_types(each, merged) for key, each in objects.items() if isinstance(each, TableDescriptor)}
         self.__dict__.update(merged.with_objects({key: table for key, table in tables.items() if table is not objects[key]}).__dict__)
         self._shared = shared
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 from dsdb.sql.bind.context.session import current_database
-from dsdb.sql.bind.statements.nested import own_statement
+from dsdb.sql.bind.statements.nested import internal_statement
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SchemaDescriptor, TableDescriptor
@@ -122,7 +122,7 @@ class LargeObjectStore:
 
     async def run(self, text: str, *parameters: Parameter) -> Sequence[Sequence[Any]]:
         """Run a statement, and return its rows."""
-        return (await self.frame.run(own_statement(text), parameters)).rows or ()
+        return (await self.frame.run(internal_statement(text), parameters)).rows or ()
 
     def table(self, name: str) -> TableDescriptor | None:
         """Return one of the tables; None if the database has not needed it yet."""

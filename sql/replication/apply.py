@@ -22,7 +22,7 @@ import trio
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import ImpliedWrite, bind_load, bind_row_change
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlError, UndefinedColumnError, UndefinedTableError
@@ -154,7 +154,7 @@ class ChangeWriter:
     def _compiled(self, change: RowChange, execution: Execution) -> "_TableChanges":
         if change.table not in self._tables:
             try:
-                self._tables[change.table] = _TableChanges(change.table, StatementBinder(execution.catalog, execution.session, (), 0))
+                self._tables[change.table] = _TableChanges(change.table, execution.binder())
             except SqlError as error:
                 error.detail = error.detail or f"The source sent the row {_spelled(change.table, change.new or change.old or ())}."
                 raise
@@ -213,7 +213,7 @@ class _TableChanges:
         self._sent, self._table, self.name = sent, table, f"{binder.names.schema_of(table)}.{table.name}"
         self._positions = sent_positions(table, sent.columns)
         _check_former(table, sent)
-        target = Target(table, binder.database.name)
+        target = WriteTarget(table, binder.database.name)
         self._insert = _Write(bind_load(target, binder, self._positions))
         self._load = Load(target, binder, self._positions)
         self._update = _Write(bind_row_change(target, binder, self._positions))

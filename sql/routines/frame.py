@@ -118,7 +118,7 @@ class Frame(msgspec.Struct, eq=False):
 
     def binder(self) -> StatementBinder:
         """Return a binder for names in the present catalogue."""
-        return StatementBinder(self.execution.root.catalog, self.execution.session, (), 0)
+        return StatementBinder(self.execution.root.catalog, self.execution.session, self.execution.services.compile_call)
 
     def subtransaction(self) -> AbstractAsyncContextManager[None]:
         """Undo all that the statements within have done if a SqlError ends it.  Any exception goes on."""

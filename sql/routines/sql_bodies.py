@@ -8,7 +8,6 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.routines.bodies import InputName, ResultForm, input_named, result_form
 from dsdb.sql.bind.scalars.routines.polymorphism import is_polymorphic
 from dsdb.sql.bind.statements.bound_statement import result_columns
@@ -144,8 +143,8 @@ async def check_sql(routine: RoutineDescriptor, execution: Execution) -> None:
         for step in steps:
             types = [found.type for found in step.inputs]
             # The rights of its callers count, not those of its author.
-            binder = StatementBinder(execution.catalog, execution.session, types, len(types)).as_root()
-            binder.context.is_trial = True
+            binder = execution.binder(types, len(types)).as_root()
+            binder.context.is_validating = True
             columns = result_columns(step.statement.parsed, binder)
         if routine.result != VOID:
             result_form(call, None if columns is None else [column.type for column in columns])

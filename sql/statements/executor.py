@@ -23,13 +23,12 @@ from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 
 import trio
 
-from dsdb.sql.bind.context import synchronous_calls as computed_calls
 from dsdb.sql.bind.context.effects import (
     ROW_STATEMENTS,
-    check_reads_only,
+    check_read_only,
     is_always_serializable,
-    may_run_at_once,
-    runs_in_block,
+    may_run_in_one_commit,
+    needs_implicit_block,
     writes_rows,
 )
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
@@ -75,7 +74,6 @@ from dsdb.sql.statements.attempt import run_attempt
 from dsdb.sql.statements.describe import find_types
 from dsdb.sql.statements.discard import drop_temporary
 from dsdb.sql.statements.executemany import may_run_together
-from dsdb.sql.statements.nested.computed import computer
 from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
@@ -108,7 +106,6 @@ class StatementExecutor:
         self._services = services
         self._planner = planner
         self._transactions = SessionTransactions(services, self._planner)
-        computed_calls.COMPUTERS[:] = [computer]
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
 
@@ -179,11 +176,11 @@ class StatementExecutor:
         if isinstance(statement.tree, CallStatement | DoStatement):
             session.next_runs = ()
             return await ProcedureRun(self._services, self._planner, self._transactions, session).run(statement, parameters)
-        if runs_in_block(statement) or (session.temporary.empties_at_commit and writes_rows(statement)):
+        if needs_implicit_block(statement) or (session.temporary.empties_at_commit and writes_rows(statement)):
             # Each run needs its own commit, which empties temporary tables.
             session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
-        if may_run_at_once(statement) and self._services.catalogs.can_get_promises():
+        if may_run_in_one_commit(statement) and self._services.catalogs.can_get_promises():
             result = await run_in_one_commit(self._transactions, session, statement, parameters)
             if result is not None:
                 return result
@@ -193,7 +190,7 @@ class StatementExecutor:
                 return result
             session.commits_runs_together = False
         if session.read_only:
-            check_reads_only(statement, session)
+            check_read_only(statement, session)
         return await self._attempts(session, statement, parameters)
 
     async def _attempts(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:

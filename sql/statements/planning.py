@@ -87,6 +87,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.describe import describe_statement
 from dsdb.sql.statements.discard import DiscardPlan
 from dsdb.sql.statements.explain import ExplainPlan
+from dsdb.sql.statements.nested.computed import compile_call
 from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converters
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
 from dsdb.sql.statements.scripts import parse_script
@@ -168,7 +169,7 @@ class StatementPlanner:
         if found is None or recording is None or not (recording.version == catalog.version or recording.is_unchanged_in(catalog)):
             recording = RecordingCatalog(catalog)
             with in_formats(formats_of(session.settings)):
-                found = describe_statement(exact(statement), session, StatementBinder(recording, session, declared, count))
+                found = describe_statement(exact(statement), session, StatementBinder(recording, session, compile_call, declared, count))
             if statement.row_tree is not None and is_cached(statement) and catalog.version >= 0:
                 recording.release_others()
                 self._descriptions.keep(key, (found, recording), size)
@@ -231,7 +232,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     # Many plans keep their binder and bind parts later, perhaps for another session.  By then this one may have another role or zone.
     is_shared = is_cached(statement)
     session = copy(session) if is_shared else session
-    binder = StatementBinder(recording, session, types, statement.parameters)
+    binder = StatementBinder(recording, session, compile_call, types, statement.parameters)
     with binder.formats():
         bound = bind_statement(statement, binder)
         plan = _plan_statement(bound, binder, session)

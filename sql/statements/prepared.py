@@ -160,7 +160,7 @@ async def _arguments(
         catalog = held = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
     try:
         types = [parameter.type for parameter in parameters]
-        binder = StatementBinder(catalog, session, types, len(parameters))
+        binder = StatementBinder(catalog, session, services.compile_call, types, len(parameters))
         wanted = list(map(catalog.present_type, prepared.types))
         bound = [bind_argument(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, wanted), start=1)]
     finally:

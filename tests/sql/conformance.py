@@ -34,6 +34,7 @@ from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.statements.nested.computed import compile_call
 from dsdb.sql.statements.nested.runner import NestedStatements
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.table.table_rows import Row
@@ -75,6 +76,7 @@ class LocalDatabase:
             nested=NestedStatements(planner),
             effects=EFFECTS,
             run_job=lambda *job: self.executor.run_job(*job),
+            compile_call=compile_call,
             pacer=Pacer(SystemClock()),
             catalogs=self.catalogs,
             begin=self.store.begin,

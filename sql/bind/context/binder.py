@@ -13,7 +13,7 @@ from typing import TypeAlias
 from sqlglot import exp
 
 from dsdb.sql.bind.context.session import Session, current_database, names_of
-from dsdb.sql.bind.context.synchronous_calls import with_computed_calls
+from dsdb.sql.bind.context.synchronous_calls import CallCompiler, with_computed_calls
 from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
@@ -59,9 +59,12 @@ _FIXED = (Use.GENERATED, Use.INDEX_KEY, Use.INDEX_PREDICATE)
 
 
 class StatementBinder:
-    """Binds the parts of one statement."""
+    """Binds the parts of one statement.  compile_call: for users' functions in constraints, generated columns and indexes."""
 
-    def __init__(self, catalog: Catalog, session: Session, declared: Sequence[SqlType], parameter_count: int) -> None:
+    def __init__(
+        self, catalog: Catalog, session: Session, compile_call: CallCompiler, declared: Sequence[SqlType] = (), parameter_count: int = 0
+    ) -> None:
+        self.compile_call = compile_call
         self.catalog = catalog
         self.session = session
         self.database: DatabaseDescriptor = current_database(catalog, session)
@@ -230,7 +233,8 @@ class StatementBinder:
 
     def computed(self, bound: Scalar) -> Scalar:
         """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
-        return with_computed_calls(bound, self.catalog, self.session) if self.context.called or has_effects(bound) else bound
+        may_call = self.context.called or has_effects(bound)
+        return with_computed_calls(bound, self.catalog, self.session, self.compile_call) if may_call else bound
 
     def compile(self, bound: Scalar, columns: Mapping[str, int]) -> Compiled:
         """Compile a bound expression.  columns: position in the row by engine name.  Raises FeatureNotSupportedError."""

@@ -34,7 +34,7 @@ from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 
 ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge})
 """The most frequent kinds of statements.  One look-up in this set spares them the checks for all others."""
-_OWN_CHANGES: dict[type, str] = {
+_COMMAND_TAGS: dict[type, str] = {
     CreateTableStatement: "CREATE TABLE",
     CreateIndexStatement: "CREATE INDEX",
     TruncateStatement: "TRUNCATE TABLE",
@@ -91,10 +91,10 @@ def catalog_change(statement: ParsedStatement) -> str | None:
         return "CREATE MATERIALIZED VIEW" if tree.is_materialized else "CREATE VIEW"
     if isinstance(tree, ChangeScheduleStatement):
         return f"{tree.change.value} SCHEDULE"
-    return _OWN_CHANGES.get(type(tree))
+    return _COMMAND_TAGS.get(type(tree))
 
 
-def must_be_alone(change: str) -> bool:
+def is_refused_in_block(change: str) -> bool:
     """Tell whether a change cannot be part of a transaction: as in PostgreSQL, or because it does not change the catalogue."""
     ends = (
         " DATABASE",
@@ -115,7 +115,7 @@ def must_be_alone(change: str) -> bool:
     return change.endswith(ends)
 
 
-def runs_in_block(statement: ParsedStatement) -> bool:
+def needs_implicit_block(statement: ParsedStatement) -> bool:
     """Tell whether a statement outside a transaction runs in a block of its own.
 
     CREATE TABLE … AS creates a table and writes its rows.  Only a transaction's draft can have new temporary objects.  COPY and IMPORT run
@@ -133,7 +133,7 @@ def runs_in_block(statement: ParsedStatement) -> bool:
     return isinstance(tree, CopyStatement | ImportStatement)
 
 
-def may_run_at_once(statement: ParsedStatement) -> bool:
+def may_run_in_one_commit(statement: ParsedStatement) -> bool:
     """Tell whether a statement outside a transaction is first tried as one commit without locks (rule 55)."""
     tree = statement.tree
     if isinstance(tree, CreateIndexStatement):
@@ -172,11 +172,11 @@ def writes_rows(statement: ParsedStatement) -> bool:
     return bool(writes_in(_performed(statement).tree))
 
 
-def check_reads_only(statement: ParsedStatement, session: Session) -> None:
+def check_read_only(statement: ParsedStatement, session: Session) -> None:
     """Raise ReadOnlyTransactionError for a statement that writes, other than to the rows of a temporary table."""
     tree = _performed(statement).tree
     if isinstance(tree, DeclareStatement):
-        check_reads_only(tree.query, session)
+        check_read_only(tree.query, session)
     name = catalog_change(statement)
     for write in writes_in(tree):
         target = target_of(write)

@@ -7,7 +7,7 @@ Not here: how it runs (`dsdb.sql.statements.nested.computed`).
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import reduce
-from typing import Any
+from typing import Any, TypeAlias
 
 import msgspec
 from sqlglot import exp
@@ -31,10 +31,10 @@ from dsdb.sql.parse.trees import find, find_all
 
 BODY_CHARS_MAX = 20_000
 
-COMPUTERS: list[Callable[[RoutineCall, Catalog, Session | None], Compute]] = []
-"""The one that the executor registers.  It gets no session for a call whose result is stored."""
+CallCompiler: TypeAlias = Callable[[RoutineCall, Catalog, Session | None], Compute]
+"""Compiles a call to a synchronous function.  It gets no session if the result is stored."""
 
-_WAITING = (
+_NEEDS_TRANSACTION = (
     syntax.Dynamic,
     syntax.BoundCursor,
     syntax.OverCursor,
@@ -48,17 +48,26 @@ _CLOCKS = (exp.CurrentDate, exp.CurrentTime, exp.CurrentTimestamp, exp.Localtime
 _CLOCK_CALLS = frozenset({"now", "transaction_timestamp", "statement_timestamp"})
 
 
-def with_computed_calls(bound: Scalar, catalog: Catalog, session: Session) -> Scalar:
+def never_run(call: RoutineCall, catalog: Catalog, session: Session | None) -> Compute:
+    """Implement `CallCompiler` for a binder that only checks, rewrites or prints definitions."""
+
+    def compute(arguments: Sequence[Any], parameters: Sequence[Any]) -> Any:
+        raise AssertionError(f"{call.routine.signature} was bound only to be checked")
+
+    return compute
+
+
+def with_computed_calls(bound: Scalar, catalog: Catalog, session: Session, compile_call: CallCompiler) -> Scalar:
     """Return a bound expression whose calls of users' functions the evaluator can make.  Raises FeatureNotSupportedError."""
     computes: dict[int, Compute] = {}
     for node in find_nodes(bound, Call):
         if (reduction := node.reduction) is not None and reduction.is_quantified:
-            computes[id(node)] = _quantified(reduction._replace(step=with_computed_calls(reduction.step, catalog, session)))
+            computes[id(node)] = _quantified(reduction._replace(step=with_computed_calls(reduction.step, catalog, session, compile_call)))
         if (called := node.routine) is None:
             continue
         catalog = whole_database(catalog, called.routine.database_id)
-        _Check(catalog, None if node.is_fixed else names_of(catalog, session)).routine(called.routine)
-        computes[id(node)] = COMPUTERS[0](called, catalog, None if node.is_fixed else session)
+        _PurityCheck(catalog, None if node.is_fixed else names_of(catalog, session)).routine(called.routine)
+        computes[id(node)] = compile_call(called, catalog, None if node.is_fixed else session)
 
     def computed(node: Scalar) -> Scalar | None:
         if not isinstance(node, Call) or id(node) not in computes:
@@ -81,7 +90,7 @@ def _quantified(reduction: Reduction) -> Compute:
     return compute
 
 
-class _Check:
+class _PurityCheck:
     """Finds what keeps a function from being computed.  names: None if its results are stored, so that it must also be immutable."""
 
     def __init__(self, catalog: Catalog, names: Names | None) -> None:
@@ -146,7 +155,7 @@ def _trees(routine: RoutineDescriptor) -> Iterator[object]:
 def _texts(part: object) -> Iterator[str | None]:
     """Yield the SQL in a part of a body in PL/pgSQL."""
     match part:
-        case _ if isinstance(part, _WAITING):
+        case _ if isinstance(part, _NEEDS_TRANSACTION):
             yield None
         case syntax.Command(query=syntax.Sql() as query) | syntax.Perform(query=query):
             yield query.text

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.operators import operator_reference
-from dsdb.sql.bind.definitions.routines import bind_arguments, check_decided, named_type
+from dsdb.sql.bind.definitions.routines import bind_arguments, check_determinable, named_type
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.routines.polymorphism import is_polymorphic
 from dsdb.sql.bind.scalars.routines.references import FoundFunction, find_function, is_passed_as
@@ -51,7 +51,7 @@ def bind_aggregate(statement: CreateAggregateStatement, binder: StatementBinder)
     if type_key(moving_result) != type_key(result):
         message = f"moving-aggregate implementation returns type {moving_result}, but plain implementation returns type {result}"
         raise InvalidFunctionDefinitionError(message)
-    check_decided(result, inputs, "result data type")
+    check_determinable(result, inputs, "result data type")
     combine = sort_operator = None
     if "combinefunc" in attributes:
         combine = _state_function("combine", attributes["combinefunc"], [plain.state_type] * 2, binder).reference
@@ -89,7 +89,7 @@ def _implementation(
     """Bind the attributes whose names have a beginning.  Also return the type of the result."""
     own = {name.removeprefix(start): value for name, value in attributes.items() if name.startswith(start)}
     state, initial, has_extra = named_type(own["stype"], binder.names), own.get("initcond"), own.get("finalfunc_extra", False)
-    check_decided(state, inputs, "transition data type")
+    check_determinable(state, inputs, "transition data type")
     if state.is_pseudo and not is_polymorphic(state):
         raise InvalidFunctionDefinitionError(f"aggregate transition data type cannot be {state}")
     if initial is not None and not is_polymorphic(state):

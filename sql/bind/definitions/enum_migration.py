@@ -16,14 +16,15 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
+from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.expressions import enums_by_label
-from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
+from dsdb.sql.bind.definitions.queries import bind_definition, row_scope
 from dsdb.sql.bind.definitions.stored_texts import resolved, stored_text
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.object_names import used_types
 from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.reading import named_tables, stored_tree, trigger_condition
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
@@ -69,7 +70,7 @@ def check_indexes(table: TableDescriptor, labels: EnumLabels, binder: StatementB
             )
 
 
-def replace_idle(editor: CatalogEditor, old: TableDescriptor, new: TableDescriptor) -> None:
+def replace_dependent(editor: CatalogEditor, old: TableDescriptor, new: TableDescriptor) -> None:
     """Replace a table because of a change of a type, whoever owns it.  Raises ObjectInUseError."""
     if new == old:
         return
@@ -81,10 +82,10 @@ def replace_idle(editor: CatalogEditor, old: TableDescriptor, new: TableDescript
 
 def migrate_types(types: Sequence[EnumLabels], editor: CatalogEditor, session: Session) -> None:
     """Migrate all texts of the session's database that name some types.  Raises SqlErrors."""
-    binder = StatementBinder(editor.catalog, session, (), 0)
+    binder = StatementBinder(editor.catalog, session, never_run)
     for table in editor.catalog.relations(binder.database.database_id) if types else ():
         if isinstance(table, TableDescriptor) and (new := with_type_ids(table, [labels.name for labels in types], binder)) != table:
-            replace_idle(editor, table, new)
+            replace_dependent(editor, table, new)
 
 
 def _tree_and_binding(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> tuple[exp.Expr, Callable[[exp.Expr], None]]:
@@ -98,9 +99,9 @@ def _tree_and_binding(stored: StoredText, table: TableDescriptor, binder: Statem
 
     def bind(tree: exp.Expr) -> None:
         if use in (Use.QUERY, Use.POLICY):
-            bind_alone(tree, scope, binder)
+            bind_definition(tree, scope, binder)
         else:
-            columns = QueryScope((), ()) if use is Use.DEFAULT else Target(table, binder.database.name).stored_scope
+            columns = QueryScope((), ()) if use is Use.DEFAULT else WriteTarget(table, binder.database.name).stored_scope
             binder.bind_for(tree, use, columns, holder if isinstance(holder, ColumnDescriptor) else None)
 
     return stored_tree(text, use, table, binder.names, references), bind

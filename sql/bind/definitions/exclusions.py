@@ -13,7 +13,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.indexes import checked_index
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_comparable
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
@@ -106,7 +106,7 @@ def _bind_operator(table: TableDescriptor, index: IndexDescriptor, at: int, bind
     """Raise UndefinedFunctionError if the type of an element has no such operator at all."""
     column_id, texts = index.columns[at].column_id, {each.column_id: each.text for each in index.expressions}
     operand = texts.get(column_id) or quoted_name(table.column_by_id(column_id).name)
-    scope = Target(table, binder.database.name).stored_scope
+    scope = WriteTarget(table, binder.database.name).stored_scope
     binder.bind_stored(f"({operand}) {index.exclusion[at]} ({operand})", Use.INDEX_KEY, table, scope)
 
 

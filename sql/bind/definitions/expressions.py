@@ -18,7 +18,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.stored_texts import Bind, resolved, stored_text
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.reading import stored_tree
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import StoredText, Use, texts_of
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
@@ -73,7 +73,7 @@ def stored_expression(
     node: exp.Expr, use: Use, table: TableDescriptor, binder: StatementBinder, column: ColumnDescriptor | None = None
 ) -> str:
     """Check an expression for a table, and return its stored text.  column: the one that gets its value.  Raises SqlErrors."""
-    target = Target(table, binder.database.name, schema=binder.names.schema_of(table))
+    target = WriteTarget(table, binder.database.name, schema=binder.names.schema_of(table))
 
     def bind(tree: exp.Expr) -> None:
         known = len(binder.context.called)
@@ -135,7 +135,7 @@ def needs_session(old: TableDescriptor, new: TableDescriptor, binder: StatementB
 
 def enums_by_label(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> set[int]:
     """Return the ids of the enum types whose labels decide the value of an expression, as in `m::text`.  ALTER TYPE changes these."""
-    scope = Target(table, binder.database.name).stored_scope
+    scope = WriteTarget(table, binder.database.name).stored_scope
     bound = _bound(stored, table, binder)
     pairs = [(cast.operands[0].type, cast.type) for cast in find_nodes(bound, Cast)]
     pairs += [(call.type, TEXT) for call in find_nodes(bound, Call) if call.name.startswith("enum_")]
@@ -155,14 +155,14 @@ def is_volatile(bound: Scalar) -> bool:
 def _bound(stored: StoredText, table: TableDescriptor, binder: StatementBinder, tree: exp.Expr | None = None) -> Scalar:
     column = stored.holder if isinstance(stored.holder, ColumnDescriptor) else None
     tree = tree or stored_tree(stored.text, stored.use, table, binder.names)
-    return binder.bind_for(tree, stored.use, Target(table, binder.database.name).stored_scope, column)
+    return binder.bind_for(tree, stored.use, WriteTarget(table, binder.database.name).stored_scope, column)
 
 
 def _depends_on_zone(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> bool:
     tree = stored_tree(stored.text, stored.use, table, binder.names)
     for call in [each for each in find_all(tree, exp.Anonymous) if each.name == "age" and len(each.expressions) == 2]:
         # PostgreSQL takes age(a, b) for immutable, although its months depend on the zone.
-        scope = Target(table, binder.database.name).stored_scope
+        scope = WriteTarget(table, binder.database.name).stored_scope
         if all(binder.bind_scalar(each, scope, "age").type.definition.is_utc for each in call.expressions):
             call.set("expressions", [exp.AtTimeZone(this=each, zone=exp.Literal.string("UTC")) for each in call.expressions])
     return not is_same(*[_bound(stored, table, binder.in_zone(zone), tree) for zone in ("UTC", _OTHER_ZONE)])

@@ -15,7 +15,7 @@ from functools import partial
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.enum_migration import bind_stored, replace_idle
+from dsdb.sql.bind.definitions.enum_migration import bind_stored, replace_dependent
 from dsdb.sql.bind.definitions.standard_bodies import bind_stored_body, with_changed_body
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.queries.output_names import output_name
@@ -87,7 +87,7 @@ class _Renaming:
 
     def change(self, held: TableDescriptor | Member, editor: CatalogEditor) -> None:
         if isinstance(held, TableDescriptor):
-            replace_idle(editor, held, with_texts(held, lambda stored: self._text(stored.text, is_query=stored.use is Use.QUERY)))
+            replace_dependent(editor, held, with_texts(held, lambda stored: self._text(stored.text, is_query=stored.use is Use.QUERY)))
             return
         new, body = held, held.body if isinstance(held, RoutineDescriptor) else None
         if isinstance(held, RoutineDescriptor) and held.body in self._texts:

@@ -16,7 +16,7 @@ from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
 from dsdb.sql.bind.definitions.expressions import key_type, stored_expression
 from dsdb.sql.bind.queries.output_names import output_name
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
@@ -124,7 +124,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
                 names, options = [re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", name) for name in names], ()
                 index = msgspec.structs.replace(index, parameters=())
         classes = tuple([checked_class(name, method_of(index), type_) for name, type_ in zip(names, types)])
-        collations = tuple([idle_collation(key, table, binder) for key in self.keys])
+        collations = tuple([redundant_collation(key, table, binder) for key in self.keys])
         return msgspec.structs.replace(
             index,
             operator_classes=classes if any(classes) else (),
@@ -216,7 +216,7 @@ def _class_options(key: IndexKey) -> tuple[str, ...]:
     return with_parameters((), key.class_options, known or {})
 
 
-def idle_collation(key: IndexKey, table: TableDescriptor, binder: StatementBinder) -> str:
+def redundant_collation(key: IndexKey, table: TableDescriptor, binder: StatementBinder) -> str:
     """Return the name of a built-in collation that a key has in place of its own, and that `bound_keys` leaves out; else ""."""
     if not isinstance(key.value, exp.Collate) or _without_own_collation(key.value, table, binder) is key.value:
         return ""
@@ -228,7 +228,7 @@ def idle_collation(key: IndexKey, table: TableDescriptor, binder: StatementBinde
 
 def _collated_types(node: exp.Collate, table: TableDescriptor, binder: StatementBinder) -> list[SqlType]:
     """Return the types of a key with and without its COLLATE."""
-    scope = Target(table, binder.database.name, schema=binder.names.schema_of(table)).scope
+    scope = WriteTarget(table, binder.database.name, schema=binder.names.schema_of(table)).scope
     return [binder.bind_for(copy_of(each), Use.INDEX_KEY, scope).type for each in (node, node.this)]
 
 

@@ -87,13 +87,13 @@ def inherit(table: TableDescriptor, parent: TableDescriptor, before: TableDescri
     return _with_triggers(table, parent, before, column_ids(parent, table))
 
 
-def with_referrers(table: TableDescriptor, parent: TableDescriptor) -> TableDescriptor:
+def with_referencing_tables(table: TableDescriptor, parent: TableDescriptor) -> TableDescriptor:
     """Let a new partition list the tables whose foreign keys refer to its parent."""
     listed = [each for each in dict.fromkeys([*table.referenced_by, *parent.referenced_by]) if each != table.table_id]
     return _replace(table, referenced_by=tuple(listed))
 
 
-def is_awaited_index(index: IndexDescriptor, before: TableDescriptor | None) -> bool:
+def is_required_index(index: IndexDescriptor, before: TableDescriptor | None) -> bool:
     """Tell whether the partitions must have an index.  One that was made ON ONLY the parent waits for ALTER INDEX … ATTACH."""
     return index.is_valid or before is None
 
@@ -105,7 +105,7 @@ def _with_indexes(table: TableDescriptor, parent: TableDescriptor, before: Table
         known = next((each for each in own_indexes(table) if each.parent_index == (was or index).name), None)
         if known is not None and index_shape(table, known) != index_shape(parent, index):
             known = None
-        if known is None and is_awaited_index(index, before):
+        if known is None and is_required_index(index, before):
             known = adoptable(table, parent, index)
             table = table if known is not None else _with_new_index(table, parent, index, catalog)
             known = known or table.indexes[-1]
@@ -193,7 +193,7 @@ def _with_triggers(
     return _replace(table, triggers=tuple([triggers[name] for name in sorted(triggers)]))
 
 
-def released(table: TableDescriptor, parent: TableDescriptor) -> TableDescriptor:
+def detached(table: TableDescriptor, parent: TableDescriptor) -> TableDescriptor:
     """Return a partition as a table of its own.  It keeps its indexes and constraints, and loses the triggers of its parent."""
     primary, *indexes = [_replace(each, parent_index="") for each in (table.primary, *table.indexes)]
     return _replace(

@@ -13,7 +13,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.context.session import Session
-from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
+from dsdb.sql.bind.context.synchronous_calls import never_run
+from dsdb.sql.bind.definitions.queries import bind_definition, row_scope
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import type_of_name
@@ -41,12 +42,12 @@ def format_of_texts(session_in: Callable[[str], Session], catalog: Catalog, chan
                 continue
             database = after.database_by_id(held.database_id) or after.implicit_database
             assert database is not None, held.name
-            binder = StatementBinder(after, session_in(database.name), (), 0)
+            binder = StatementBinder(after, session_in(database.name), never_run)
             for tree, scope in _of_table(held, known, binder) if isinstance(held, TableDescriptor) else _of_domain(held, binder):
                 notes.since = max(notes.since, *map(_since, walk(tree)))
                 # With a scope, a value is bound as a condition.  That fails only after all its calls are resolved.
                 with binder.formats(), suppress(SqlError):
-                    bind_alone(tree, scope, binder)
+                    bind_definition(tree, scope, binder)
     return notes.since
 
 

@@ -10,7 +10,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.indexes import bare_key, bound_keys, idle_collation
+from dsdb.sql.bind.definitions.indexes import bare_key, bound_keys, redundant_collation
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS
@@ -68,7 +68,7 @@ def with_partition_key(table: TableDescriptor, clause: PartitionBy, binder: Stat
         raise InvalidObjectDefinitionError("functions in partition key expression must be marked IMMUTABLE") from None
     expressions = tuple([KeyExpression(each.column_id, each.text, each.type) for each in computed])
     new = PartitionKey(strategy=strategy, columns=tuple([part.column_id for part in columns]), expressions=expressions)
-    collations = tuple([idle_collation(key, table, binder) for key in keys])
+    collations = tuple([redundant_collation(key, table, binder) for key in keys])
     # A name that decides no row's place is not worth a refusal during an upgrade.
     changes_order = strategy is PartitionStrategy.RANGE and binder.database.keyed(TEXT) != TEXT
     if any(collations) and (changes_order or binder.catalog.format >= FORMAT_OF_KEY_COLLATIONS):

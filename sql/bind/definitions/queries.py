@@ -22,7 +22,7 @@ from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.reading import named_tables
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, virtual_schema
@@ -48,7 +48,7 @@ def row_scope(table: TableDescriptor, binder: StatementBinder, names: Mapping[in
 
     names: the only columns, by id, with their names in a stored condition.
     """
-    relation = Target(table, binder.database.name, schema=binder.names.schema_of(table)).relation
+    relation = WriteTarget(table, binder.database.name, schema=binder.names.schema_of(table)).relation
     columns = tuple([_replace(column, engine_name=f"own_{column.engine_name}") for column in relation.columns])
     if names is not None:
         pairs = zip(columns, [column.column_id for column in table.columns])
@@ -56,7 +56,7 @@ def row_scope(table: TableDescriptor, binder: StatementBinder, names: Mapping[in
     return policy_scope(_replace(relation, columns=columns))
 
 
-def bind_alone(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder) -> tuple[QueryState, BoundQuery]:
+def bind_definition(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder) -> tuple[QueryState, BoundQuery]:
     """Bind a query, or with `scope` a condition, without rights and policies.  Raises SqlErrors."""
     context = binder.context.within("this clause")
     context.access = None
@@ -72,7 +72,7 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
     """Store a query, or with `scope` a condition.  Raises SqlErrors."""
 
     def bind(each: exp.Expr) -> Mapping[int, NamedTable]:
-        state, _ = bind_alone(each, scope, binder)
+        state, _ = bind_definition(each, scope, binder)
         check_sources(state, "a view" if scope is None else "a policy")
         return state.named
 
@@ -83,7 +83,7 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
         resolve_types(stored, stored_types(None, binder.names))
         mark_stored_calls(stored)
         with noting() as notes:
-            state, bound = bind_alone(stored, scope, binder)
+            state, bound = bind_definition(stored, scope, binder)
     rows = [node for node in find_all(stored, exp.Column) if position_of(node) in notes.rows and node.find_ancestor(exp.Query)]
     if scope is not None and any(node.parts[-1 - node.is_star].name == scope.relations[-1].alias for node in rows):
         raise FeatureNotSupportedError("a sub-query of a policy cannot use a whole row of its table", hint="Name the columns.")

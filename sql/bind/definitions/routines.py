@@ -136,7 +136,7 @@ def bind_signature(statement: CreateRoutineStatement, binder: StatementBinder) -
     inputs, outputs = [each.type for each in arguments if each.is_input], [each for each in arguments if each.is_output]
     result = _result(statement, outputs, binder.names)
     for type_ in (result, *[each.type for each in outputs]):
-        check_decided(type_, inputs, "result data type")
+        check_determinable(type_, inputs, "result data type")
     if statement.standard_body is not None and any(each.name in _POLYMORPHIC for each in inputs):
         raise InvalidFunctionDefinitionError("SQL function with unquoted function body cannot have polymorphic arguments")
     return arguments, result
@@ -154,7 +154,7 @@ def bind_arguments(listed: Sequence[Argument], binder: StatementBinder, *, is_pr
     return tuple(arguments)
 
 
-def check_decided(type_: SqlType, inputs: Sequence[SqlType], what: str) -> None:
+def check_determinable(type_: SqlType, inputs: Sequence[SqlType], what: str) -> None:
     """Check that the inputs of each call decide a type, if it is polymorphic.  Raises InvalidFunctionDefinitionError."""
     for listed, family in _FAMILIES.items():
         if type_.name in family and not any(each.name in family for each in inputs):

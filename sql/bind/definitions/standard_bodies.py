@@ -20,12 +20,12 @@ from dsdb.sql.bind.queries.state import Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.scalars.binder import parameter_node
 from dsdb.sql.bind.scalars.routines.bodies import input_named, is_star_of_input
-from dsdb.sql.bind.scalars.routines.calls import Resolved
+from dsdb.sql.bind.scalars.routines.calls import ResolvedCall
 from dsdb.sql.bind.scalars.routines.inlining import with_arguments
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import exact_text, parse_query
-from dsdb.sql.bind.stored.reading import body_statements, reference_of, with_present_types
+from dsdb.sql.bind.stored.reading import body_statements, reference_of, with_current_types
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.bind.writes.statement import bind_writing
@@ -67,7 +67,7 @@ def bind_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> Non
     with binder.formats():
         for statement in body_statements(routine.body, routine.references):
             assert isinstance(statement.tree, exp.Expr), statement.text
-            _Body(routine, binder).bind(with_present_types(statement.tree, binder.names))
+            _Body(routine, binder).bind(with_current_types(statement.tree, binder.names))
 
 
 def with_changed_body(routine: RoutineDescriptor, change: Callable[[list[exp.Expr]], object]) -> RoutineDescriptor:
@@ -124,12 +124,12 @@ class _Body:
         """Bind a statement without rights and policies.  Also return the engine names of the columns that it reads."""
         binder = self._binder.as_root()
         context = binder.context.within("this clause")
-        context.access, context.is_trial = None, True
+        context.access, context.is_validating = None, True
         state = query_state(binder.catalog, binder.database.database_id, context)
         state.is_definition = state.is_body = True
         inputs = enumerate(self._call.routine.inputs, start=1)
         tree, _ = with_arguments(
-            tree, Resolved(self._call, [parameter_node(at, each.type.base, context.parameters) for at, each in inputs])
+            tree, ResolvedCall(self._call, [parameter_node(at, each.type.base, context.parameters) for at, each in inputs])
         )
         bound = (
             bind_writing(ParsedStatement(text="", tree=tree), state, binder) if writes_in(tree) else bind_query(state, tree, Environment())

@@ -8,7 +8,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import hidden_name
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import DatatypeMismatchError
 from dsdb.sql.functions.casts import CastContext, cast_context
@@ -40,7 +40,7 @@ def bind_conversion(
                 hint=f'You might need to specify "USING {column.name}::{new_type}".',
             )
         return None
-    found = binder.bind_scalar(using, Target(table, binder.database.name).scope, "USING").type
+    found = binder.bind_scalar(using, WriteTarget(table, binder.database.name).scope, "USING").type
     if isinstance(using, exp.Literal | exp.Null):
         return exp.Cast(this=using, to=action.type)
     if not is_assignable(found, new_type):

@@ -6,6 +6,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
+from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.queries import stored_query
 from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.queries.query import bind_query
@@ -69,10 +70,10 @@ def read_view(statement: CreateViewStatement, binder: StatementBinder) -> ViewDe
 
 
 _grouped_tables = SizedCache[frozenset[int]](bytes_max=16 << 20, entries_max=10_000)
-"""Cache for `tables_of_needed_keys`.  Binding a view takes milliseconds, and pg_dump asks ten times."""
+"""Cache for `tables_grouped_by_key`.  Binding a view takes milliseconds, and pg_dump asks ten times."""
 
 
-def tables_of_needed_keys(view: TableDescriptor, catalog: Catalog, session: Session) -> list[TableDescriptor]:
+def tables_grouped_by_key(view: TableDescriptor, catalog: Catalog, session: Session) -> list[TableDescriptor]:
     """Return the tables that a view names, and without whose primary keys its GROUP BY would be wrong."""
     if view.query is None or "GROUP BY" not in view.query:
         return []
@@ -83,7 +84,7 @@ def tables_of_needed_keys(view: TableDescriptor, catalog: Catalog, session: Sess
     key = (view.query, view.references, *[table.primary.columns for table in tables])
     ids = _grouped_tables.get(key)
     if ids is None:
-        binder = StatementBinder(catalog, session, (), 0)
+        binder = StatementBinder(catalog, session, never_run)
         binder.context.access = None
         with noting() as notes, suppress(SqlError):
             binder.bind_view(view)

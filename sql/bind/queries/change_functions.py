@@ -15,7 +15,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
@@ -80,7 +80,7 @@ def with_change(table: TableDescriptor) -> TableDescriptor:
 
 def bind_changes(state: QueryState, node: exp.Expr) -> FromItem:
     """Bind such a function.  Raises SqlErrors about its arguments."""
-    refuse_clauses(node, "this", "alias", "joins")
+    allow_clauses(node, "this", "alias", "joins")
     name, arguments = node.this.name.lower(), node.this.expressions
     if not 2 <= len(arguments) <= 3 or not isinstance(arguments[0], exp.Column):
         raise UndefinedFunctionError(f"{name} takes a table and one or two moments", position=position_of(node.this))

@@ -21,17 +21,17 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases, columns_of
-from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, allow_clauses
 from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
-from dsdb.sql.bind.scalars.collations import present_locale
+from dsdb.sql.bind.scalars.collations import current_locale
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import in_formats
-from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, note_since, sighting_of
+from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, annotation_of, note_since
 from dsdb.sql.bind.stored.reading import reference_of, stored_tree
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.dependencies import whole_database
@@ -112,7 +112,7 @@ def scope_of(item: FromItem, environment: Environment) -> QueryScope:
 def _cross_join(state: QueryState, left: FromItem, right: FromItem) -> FromItem:
     if left.tree is None:
         return right
-    repeated = _repeated(state, left, right, [], is_outer=False)
+    repeated = _function_join(state, left, right, [], is_outer=False)
     return FromItem(
         tree=repeated or left.tree,
         joins=() if repeated else (*left.joins, Join(_operand(state, right))),
@@ -127,7 +127,7 @@ def _names(left: FromItem, right: FromItem) -> FromItem:
     return FromItem(tree=None, relations=left.relations + right.relations, visible=left.visible + right.visible, filterable=())
 
 
-def _repeated(state: QueryState, left: FromItem, right: FromItem, conditions: Sequence[Scalar], *, is_outer: bool) -> Item | None:
+def _function_join(state: QueryState, left: FromItem, right: FromItem, conditions: Sequence[Scalar], *, is_outer: bool) -> Item | None:
     """Return the join of a function to the rows that its arguments refer to, or None for other joins.
 
     It keeps the order of the function's rows.  The engine runs LATERAL joins as hash joins, which lose it.
@@ -160,7 +160,7 @@ def _bind_operand(state: QueryState, node: exp.Expr, before: FromItem, environme
     nested = node.args.get("joins") or []
     match node:
         case exp.Lateral():
-            refuse_clauses(node, "this", "alias", "ordinality", "view", "outer", "cross_apply")
+            allow_clauses(node, "this", "alias", "ordinality", "view", "outer", "cross_apply")
             return _bind_lateral(state, node, before, environment)
         case exp.Table() if is_change_function(node):
             item = bind_changes(state, node)
@@ -171,7 +171,7 @@ def _bind_operand(state: QueryState, node: exp.Expr, before: FromItem, environme
         case exp.Table():
             item = _bind_table(state, node, environment)
         case exp.Subquery() if _is_join(node.this):
-            refuse_clauses(node, "this", "alias", "joins")
+            allow_clauses(node, "this", "alias", "joins")
             item = _with_alias(bind_from(state, node.this, [], environment), node)
         case exp.Subquery():
             item = _bind_derived(state, node, environment)
@@ -192,12 +192,12 @@ def _is_join(node: exp.Expr) -> bool:
 
 
 def _bind_table(state: QueryState, node: exp.Table, environment: Environment) -> FromItem:
-    refuse_clauses(node, "this", "db", "catalog", "alias", "joins", "only", "sample")
+    allow_clauses(node, "this", "db", "catalog", "alias", "joins", "only", "sample")
     # A parameter that stands for a table has no name.
     name, alias = "" if isinstance(node.this, exp.Parameter) else node.name, node.args.get("alias")
     cte = environment.ctes.get(name) if not node.args.get("db") else None
     if cte is not None:
-        refuse_clauses(node, "this", "alias", "joins", "only")
+        allow_clauses(node, "this", "alias", "joins", "only")
         if not cte.has_rows:
             raise FeatureNotSupportedError(f'WITH query "{name}" does not have a RETURNING clause', position=position_of(node))
         columns = tuple(msgspec.structs.replace(column, engine_name=state.engine_name()) for column in cte.columns)
@@ -207,7 +207,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     reference = reference_of(node)
     table = state.table(node) if reference is None else _referenced(state, reference)
     if table.is_view or is_given(table) or is_virtual(table):
-        refuse_clauses(node, "this", "db", "catalog", "alias", "joins", "only")
+        allow_clauses(node, "this", "db", "catalog", "alias", "joins", "only")
     if is_virtual(table) and not node.args.get("only"):
         table = large_objects.as_view(table, state.catalog, state.database_id) or table
     if table.is_view:
@@ -251,7 +251,7 @@ def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = Fa
     """Make a new use of a table, with engine names for all its columns.  is_only: without its partitions."""
     positions = {state.engine_name(): position for position in range(len(table.columns))}
     # The texts of the catalogue keep their order in all databases.
-    is_in_c = present_locale() is not None and is_virtual(table)
+    is_in_c = current_locale() is not None and is_virtual(table)
     columns = tuple(
         RelationColumn(
             name=column.name,
@@ -288,7 +288,7 @@ def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[Relat
 
 def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> Scalar:
     """Return the condition that chooses the rows of TABLESAMPLE: each one by chance, or with REPEATABLE by a hash of its key."""
-    refuse_clauses(sample, "method", "percent", "seed")
+    allow_clauses(sample, "method", "percent", "seed")
     if sample.args["method"].name.upper() not in ("SYSTEM", "BERNOULLI"):
         raise UndefinedObjectError(f"tablesample method {sample.args['method'].name} does not exist", position=position_of(sample))
     percent = coerce(state.scalar(sample.args["percent"], QueryScope((), ()), Clause.FUNCTION), DOUBLE)
@@ -377,7 +377,7 @@ def _bind_lateral(state: QueryState, node: exp.Expr, before: FromItem, environme
 
 
 def _bind_derived(state: QueryState, node: exp.Subquery, environment: Environment) -> FromItem:
-    refuse_clauses(node, "this", "alias", "joins", "with_", "order", "limit", "offset")
+    allow_clauses(node, "this", "alias", "joins", "with_", "order", "limit", "offset")
     return _derived(state, node, environment)
 
 
@@ -419,7 +419,7 @@ _SIDES = ("", "LEFT", "RIGHT", "FULL")
 
 
 def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, environment: Environment) -> FromItem:
-    refuse_clauses(join, "this", "on", "side", "kind", "method", "using", "alias")
+    allow_clauses(join, "this", "on", "side", "kind", "method", "using", "alias")
     side, kind, method = (str(join.args.get(name) or "") for name in ("side", "kind", "method"))
     if side not in _SIDES or kind not in ("", "INNER", "OUTER", "CROSS") or method not in ("", "NATURAL"):
         raise FeatureNotSupportedError(f"a {' '.join(word for word in (method, side, kind) if word)} JOIN is not supported")
@@ -437,7 +437,7 @@ def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, e
         conditions += conjuncts_of(state.condition(join.args["on"], scope_of(_names(left, right), environment), Clause.JOIN))
     left_filterable, right_filterable = _filterable(side, left, right)
     conditions = push_down(conditions, (*left_filterable[0], *right_filterable[0]))
-    repeated = _repeated(state, left, right, conditions, is_outer=side == "LEFT") if side in ("", "LEFT") else None
+    repeated = _function_join(state, left, right, conditions, is_outer=side == "LEFT") if side in ("", "LEFT") else None
     joins = () if repeated else (*left.joins, Join(_operand(state, right), JoinSide(side), conjunction(conditions)))
     relations = (*_null_extended(left.relations, side in ("RIGHT", "FULL")), *_null_extended(right.relations, side in ("LEFT", "FULL")))
     item = FromItem(
@@ -448,8 +448,8 @@ def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, e
         filterable=(*left_filterable[1], *right_filterable[1]),
     )
     item = _with_visible(state, item, left, right, side, pairs)
-    if (sighting := sighting_of(join)) is not None:
-        sighting.using = [_using_pair(pair, merged, relations, side) for pair, merged in zip(pairs, item.visible)]
+    if (annotation := annotation_of(join)) is not None:
+        annotation.using = [_using_pair(pair, merged, relations, side) for pair, merged in zip(pairs, item.visible)]
     if join.alias:
         # USING (…) AS alias names the merged columns, and hides nothing.
         note_since(4)

@@ -25,7 +25,17 @@ from typing import Any, NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.literal_parameters import DIGITS, KIND, SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, take_steps
+from dsdb.sql.bind.literal_parameters import (
+    DIGITS,
+    KIND,
+    PLACEHOLDER_MIN,
+    SLOT,
+    VALUE,
+    LiteralMismatchError,
+    LiteralParameters,
+    LiteralStep,
+    apply_steps,
+)
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, QueryState
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, is_unknown, without_fixed_length
@@ -147,18 +157,18 @@ class CellColumn:
         try:
             values = [_values(cells.literals[at]) for at in varying]
         except SqlError:
-            return _each_text(cells)
+            return _grouped_by_text(cells)
         kinds = [self._kinds(own) for own in values if not _is_of_one_kind(own)]
         if len(groups := cells.divided(zip(*kinds, *_repeated_parameters(cells)))) > 1:
             return groups
         try:
             return self._bind_varying(cells, varying, values)
-        except UnfitLiteralError:
+        except LiteralMismatchError:
             # The first cell has an error, or a word such as 'now'.  There may be many of those, so each round halves the others.
             count = len(cells.rows)
             return [cells.some(places) for places in (range(1), range(1, count // 2), range(max(count // 2, 1), count)) if places]
         except SqlError:
-            return _each_text(cells)
+            return _grouped_by_text(cells)
 
     def _kinds(self, values: Sequence[Any]) -> list[object]:
         """Return for each literal what decides its type."""
@@ -188,7 +198,7 @@ class CellColumn:
                 return
 
     def _bind_varying(self, cells: _Cells, varying: Sequence[int], values: Sequence[Sequence[Any]]) -> list[_Cells]:
-        """Bind cells whose literals at some places have other values of the same kinds.  Raises UnfitLiteralError, SqlErrors."""
+        """Bind cells whose literals at some places have other values of the same kinds.  Raises LiteralMismatchError, SqlErrors."""
         types, firsts = self._state.context.parameters, [each[0] for each in values]
         literals = LiteralParameters(self._state.context.parameter_count, list(firsts))
         node = _with_slots(cells, varying, firsts, literals)
@@ -199,7 +209,7 @@ class CellColumn:
             (KIND if first in named else VALUE) if type(first) is _Parameter else slot.need for first, slot in zip(firsts, literals.slots)
         ]
         if has_query(bound):
-            return _each_text(cells)  # the conditions of its tables lie outside the tree
+            return _grouped_by_text(cells)  # the conditions of its tables lie outside the tree
         keys = [
             cells.literals[at] if need == VALUE else map(_digits, own, cells.literals[at])
             for at, own, need in zip(varying, values, needs)
@@ -306,7 +316,7 @@ def _shapes(texts: Sequence[str]) -> list[_Cells]:
     ]
 
 
-def _each_text(cells: _Cells) -> list[_Cells]:
+def _grouped_by_text(cells: _Cells) -> list[_Cells]:
     return cells.divided(zip(*cells.literals))
 
 
@@ -347,8 +357,8 @@ def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], li
     texts, slots = [each[0] for each in cells.literals], {}
     for at, first, slot in zip(varying, firsts, literals.slots):
         if type(first) is not _Parameter:
-            slots[str(STAND_IN + at)] = slot
-            texts[at] = f"'{STAND_IN + at}'" if isinstance(first, str) else str(STAND_IN + at)
+            slots[str(PLACEHOLDER_MIN + at)] = slot
+            texts[at] = f"'{PLACEHOLDER_MIN + at}'" if isinstance(first, str) else str(PLACEHOLDER_MIN + at)
     text = joined(cells.pieces, tuple(texts))
     node = copy_of(_parsed(text))
     for literal in find_all(node, exp.Literal):
@@ -360,20 +370,20 @@ def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], li
 
 
 def _converted(
-    rows: Sequence[int], values: Sequence[Sequence[Datum]], steps: Sequence[Step]
+    rows: Sequence[int], values: Sequence[Sequence[Datum]], steps: Sequence[LiteralStep]
 ) -> tuple[Sequence[int], Sequence[Sequence[Datum]], list[int]]:
     """Take the steps for all cells.  Return the rows that fit, their values by parameter, and the places of the other cells."""
     results = list(values)
     try:
         for index, function in steps:
             results.append(list(map(function, zip(*results) if index is None else results[index])))
-    except (SqlError, UnfitLiteralError):
+    except (SqlError, LiteralMismatchError):
         fitting, converted, unfit = [], [], []
         for at, own in enumerate(zip(*values)):
             try:
-                converted.append(take_steps(steps, list(own)))
+                converted.append(apply_steps(steps, list(own)))
                 fitting.append(rows[at])
-            except UnfitLiteralError:
+            except LiteralMismatchError:
                 unfit.append(at)
         return fitting, list(zip(*converted)), unfit
     return rows, results, []
@@ -397,7 +407,7 @@ _parse_short = lru_cache(1_024)(_parse)
 # ---- VALUES as a query ----
 
 
-class _UnfitCellError(Exception):
+class _ComplexCellError(Exception):
     """A cell needs the rules for parsed rows."""
 
 
@@ -410,12 +420,12 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
     def bind(node: exp.Expr) -> Scalar:
         # Binding a sub-query a second time would read its tables twice.
         if find(node, exp.Query, exp.Values):
-            raise _UnfitCellError
+            raise _ComplexCellError
         bound = state.scalar(node, scope, Clause.VALUES)
         # The rows of the engine are evaluated before its query runs.
         is_computed = is_evaluable(bound) or any(is_effect(part) and is_volatile(part) for part in nodes_in(bound))
         if not is_computed or has_node(bound, ColumnRef, SubQuery) or has_collation([bound]) or bound.type.is_row:
-            raise _UnfitCellError
+            raise _ComplexCellError
         return bound
 
     def bind_as(type_: SqlType, node: exp.Expr) -> Scalar:
@@ -423,7 +433,7 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
 
     try:
         types = [_common_type(CellColumn(state, cells, index, bind).bound) for index in range(cells.width)]
-    except _UnfitCellError:
+    except _ComplexCellError:
         return None
     bound = [CellColumn(state, cells, index, partial(bind_as, type_)) for index, type_ in enumerate(types)]
     columns = [

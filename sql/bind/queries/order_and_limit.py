@@ -8,9 +8,9 @@ from dataclasses import replace
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.scalars.coerce import coerce, refuse_order
-from dsdb.sql.bind.scalars.collations import refuse_conflict
+from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
+from dsdb.sql.bind.scalars.coerce import coerce, require_order
+from dsdb.sql.bind.scalars.collations import check_determinate
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import note_since
@@ -50,10 +50,10 @@ _NO_LIMIT = ("ALL", "all")
 
 def ordered(element: exp.Expr | None, node: Scalar) -> SortKey:
     """Make an element of ORDER BY from a bound expression, with the direction and NULL order of the unbound element."""
-    refuse_conflict(refuse_order(node).type)
+    check_determinate(require_order(node).type)
     if not isinstance(element, exp.Ordered):
         return SortKey(node)
-    refuse_clauses(element, "this", "desc", "nulls_first", "using")
+    allow_clauses(element, "this", "desc", "nulls_first", "using")
     return SortKey(node, bool(element.args.get("desc")), bool(element.args.get("nulls_first")))
 
 
@@ -66,14 +66,14 @@ def with_limits(state: QueryState, body: Select, query: exp.Expr, environment: E
         has_ties = bool((options := limit.args.get("limit_options")) and options.args.get("with_ties"))
         count = limit.args.get("count") or exp.Literal.number(1)
     elif limit is not None:
-        refuse_clauses(limit, "expression")
+        allow_clauses(limit, "expression")
         count = limit.expression
     if count is not None and not isinstance(count, exp.Null) and not (isinstance(count, exp.Var) and count.name in _NO_LIMIT):
         bound = _count(state, count, environment, "LIMIT")
         is_constant(bound)  # the planner chooses by its value
         body = replace(body, limit=bound)
     if offset is not None:
-        refuse_clauses(offset, "expression")
+        allow_clauses(offset, "expression")
         if not isinstance(offset.expression, exp.Null):
             body = replace(body, offset=_count(state, offset.expression, environment, "OFFSET"))
     return _with_ties(state, body, query) if has_ties else body

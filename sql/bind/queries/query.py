@@ -20,26 +20,26 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.long_values import bind_cells, parsed_rows
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.recursion import (
-    check_clauses,
     check_recursion,
-    clauses_of,
+    check_search_and_cycle,
     in_order_of_references,
     is_endless,
-    passing_on,
     references,
+    search_and_cycle_of,
     with_added_columns,
+    with_carried_columns,
 )
 from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
 from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.bind.queries.select import bind_select
-from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
-from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
-from dsdb.sql.bind.scalars.collations import CollationMismatchError, collation_of_type, common_collation, refuse_conflict
+from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, allow_clauses
+from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, require_equality, unify, without_fixed_length
+from dsdb.sql.bind.scalars.collations import CollationMismatchError, check_determinate, collation_of_type, common_collation
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
-from dsdb.sql.bind.scalars.pattern_order import in_asked_order
+from dsdb.sql.bind.scalars.pattern_order import in_using_order
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -97,15 +97,15 @@ def _bind_with_unknowns(state: QueryState, node: exp.Expr, environment: Environm
         ctes, environment = _bind_with(state, with_, environment)
     match node:
         case exp.Subquery():
-            refuse_clauses(node, "this", "with_", "order", "limit", "offset", "alias")
+            allow_clauses(node, "this", "with_", "order", "limit", "offset", "alias")
             bound = _bind_with_unknowns(state, _with_outer_clauses(node), environment)
         case exp.Select():
             bound = bind_select(state, node, environment)
         case exp.Union() | exp.Except() | exp.Intersect():
-            refuse_clauses(node, "this", "expression", "distinct", "with_", "order", "limit", "offset")
+            allow_clauses(node, "this", "expression", "distinct", "with_", "order", "limit", "offset")
             bound = _with_order_and_limit(state, node, _bind_set_operation(state, node, environment), environment)
         case exp.Values():
-            refuse_clauses(node, "expressions", "with_", "order", "limit", "offset", "alias")
+            allow_clauses(node, "expressions", "with_", "order", "limit", "offset", "alias")
             bound = _with_order_and_limit(state, node, _bind_values(state, node, environment), environment)
         case exp.Insert() | exp.Update() | exp.Delete() | exp.Merge():
             if state.bind_write is None:
@@ -172,7 +172,7 @@ def cast_query(state: QueryState, bound: BoundQuery, types: Sequence[SqlType]) -
     return BoundQuery(tree=replace(select, outputs=tuple(outputs)), columns=columns)
 
 
-def _of_both(ours: RelationColumn, theirs: RelationColumn) -> RelationColumn:
+def _merged_column(ours: RelationColumn, theirs: RelationColumn) -> RelationColumn:
     """Return the column of a set operation.  It has a domain or a modifier only if both sides have."""
     declared = ours.declared if ours.declared_type == theirs.declared_type else None
     return msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable, declared=declared, origin=None)
@@ -201,7 +201,7 @@ def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, 
     scope = QueryScope((Relation(alias="", columns=inner.columns),), inner.columns, environment.parent, environment.ctes)
     keys = [(each, _order_key(state, each.this, columns, scope, node)) for each in (order.expressions if order else ())]
     if database_order() is not None or any(element.args.get("using") for element, _ in keys):
-        keys = [(element, sorted_value(in_asked_order(element, with_columns(key, dict(select.outputs))))) for element, key in keys]
+        keys = [(element, sorted_value(in_using_order(element, with_columns(key, dict(select.outputs))))) for element, key in keys]
     elements = [ordered(element, key) for element, key in keys if not is_constant(key)]
     return BoundQuery(tree=with_limits(state, replace(select, order=tuple(elements)), node, environment), columns=columns)
 
@@ -246,18 +246,18 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
         if common.item_collation is not None:
             common = common.with_collation(common_collation([_output(left, at), _output(right, at)]))
         if node.args.get("distinct") or not isinstance(node, exp.Union):
-            refuse_conflict(common)
+            check_determinate(common)
         # A literal may be longer than the other side's CHAR(n).
         types.append(without_fixed_length(common) if UNKNOWN in (ours.type, theirs.type) else common)
     left, right = cast_query(state, left, types), cast_query(state, right, types)
     if node.args.get("distinct") or not isinstance(node, exp.Union):
         for found in left.columns:
-            refuse_equality(column(found.engine_name, found.type, nullable=True))
+            require_equality(column(found.engine_name, found.type, nullable=True))
     is_spelled = isinstance(node, exp.Union) and node.args.get("distinct") and not all(type_.has_plain_equality for type_ in types)
     if not isinstance(node, exp.Union) and not all(type_.has_plain_equality for type_ in types):
-        return spelled_set_operation(state, node, left, right)
+        return _set_operation_by_keys(state, node, left, right)
     tree = Compound(SetOperator[word], left.tree, right.tree, is_distinct=bool(node.args.get("distinct")) and not is_spelled)
-    columns = tuple(map(_of_both, left.columns, right.columns))
+    columns = tuple(map(_merged_column, left.columns, right.columns))
     bound = BoundQuery(tree=tree, columns=columns)
     if is_spelled:
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
@@ -312,11 +312,11 @@ def _values_tree(state: QueryState, rows: Sequence[Sequence[Scalar]], columns: S
 
 
 def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> tuple[list[CommonTable], Environment]:
-    refuse_clauses(with_, "expressions", "recursive")
+    allow_clauses(with_, "expressions", "recursive")
     trees: list[CommonTable] = []
     own: set[str] = set()
     for node in in_order_of_references(with_.expressions) if with_.args.get("recursive") else with_.expressions:
-        refuse_clauses(node, "this", "alias", "materialized", "search", "cycle")
+        allow_clauses(node, "this", "alias", "materialized", "search", "cycle")
         name = node.args["alias"].name
         if name in own:
             raise DuplicateAliasError(f'WITH query name "{name}" specified more than once', position=position_of(node))
@@ -329,7 +329,7 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
             before, inside = ([], environment) if inner is None else _bind_with(state, inner, environment)
             trees += before
             bound, recursion = _bind_recursive(state, node, engine_name, inside)
-        elif clauses_of(node):
+        elif search_and_cycle_of(node):
             raise SqlSyntaxError("WITH query is not recursive", position=position_of(node))
         else:
             bound, recursion = bind_query(state, node.this, environment), None
@@ -355,7 +355,7 @@ def _named_columns(node: exp.CTE, columns: Sequence[RelationColumn]) -> tuple[Re
 def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environment: Environment) -> tuple[BoundQuery, Recursion]:
     """Bind `start UNION [ALL] step`.  The start determines the types of the columns, to which the step refers by the query's name."""
     query, name = check_recursion(node, state.context), node.args["alias"].name
-    refuse_clauses(query, "this", "expression", "distinct", "with_")
+    allow_clauses(query, "this", "expression", "distinct", "with_")
     _refuse_locks(query)
     start = bind_query(state, query.this, environment)
     # The step can return more digits than the start.
@@ -364,9 +364,9 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     start = cast_query(state, start, [with_default_order(type_, None) for type_ in types])
     columns = _named_columns(node, start.columns)
     names, parsed_step = [found.name for found in columns], query.expression
-    if clauses_of(node):
-        check_clauses(node, names)
-        start, parsed_step = with_added_columns(state, node, start, names), passing_on(node, query)
+    if search_and_cycle_of(node):
+        check_search_and_cycle(node, names)
+        start, parsed_step = with_added_columns(state, node, start, names), with_carried_columns(node, query)
         columns = tuple([msgspec.structs.replace(found, is_system=at >= len(names)) for at, found in enumerate(start.columns)])
     inside = environment.with_ctes({name: Cte(engine_name=engine_name, columns=columns)})
     step = bind_query(state, parsed_step, inside)
@@ -384,7 +384,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
                 hint="cast the output of the non-recursive term to the correct type",
             )
     step = cast_query(state, step, [found.type for found in columns])
-    if clauses_of(node):
+    if search_and_cycle_of(node):
         step = with_added_columns(state, node, step, names)
     is_distinct, keyed_type = bool(query.args.get("distinct")), None
     if is_distinct:
@@ -394,13 +394,13 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
         keyed_type = next((each for each in spelled if canonical_value(column("v", each, nullable=True)) is None), None)
     tree = Compound(SetOperator.UNION, start.tree, step.tree, is_distinct)
     recursion = Recursion(is_endless(query, name) and not node.args.get("cycle"), keyed_type)
-    return BoundQuery(tree=tree, columns=tuple(map(_of_both, start.columns, step.columns))), recursion
+    return BoundQuery(tree=tree, columns=tuple(map(_merged_column, start.columns, step.columns))), recursion
 
 
 # ---- INTERSECT and EXCEPT by keys ----
 
 
-def spelled_set_operation(state: QueryState, node: exp.SetOperation, left: BoundQuery, right: BoundQuery) -> BoundQuery:
+def _set_operation_by_keys(state: QueryState, node: exp.SetOperation, left: BoundQuery, right: BoundQuery) -> BoundQuery:
     """Return INTERSECT or EXCEPT of two queries whose columns have the same types.
 
     Equal values can have different spellings, such as 1.5 and 1.50.  The engine's set operations compare datums, but its windows compare

@@ -21,7 +21,7 @@ from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, QueryState
 from dsdb.sql.bind.scalars.aggregates import is_windowed
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.coerce import refuse_equality, unify
+from dsdb.sql.bind.scalars.coerce import require_equality, unify
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.calls import routines_for
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
@@ -86,7 +86,7 @@ def check_recursion(cte: exp.CTE, context: BindContext) -> exp.Union:
         raise FeatureNotSupportedError("WITH clause containing a data-modifying statement must be at the top level")
     found = references(query, name)
     for table in found:
-        fault = "more than once" if table is not found[0] else _bad_place(table, query)
+        fault = "more than once" if table is not found[0] else _forbidden_place(table, query)
         if fault is not None:
             raise InvalidRecursionError(f'recursive reference to query "{name}" must not appear {fault}', position=position_of(table))
     if _has_aggregate(found[0].parent_select, context):
@@ -97,7 +97,7 @@ def check_recursion(cte: exp.CTE, context: BindContext) -> exp.Union:
     return query
 
 
-def _bad_place(table: exp.Table, query: exp.Union) -> str | None:
+def _forbidden_place(table: exp.Table, query: exp.Union) -> str | None:
     """Return the words for the place of a recursive reference if it is not allowed there, else None."""
     node: exp.Expr = table
     while node is not query and (parent := node.parent) is not None:
@@ -161,19 +161,19 @@ def _enclosing_ctes(node: exp.Expr) -> list[exp.CTE]:
 # ---- SEARCH and CYCLE ----
 
 
-def clauses_of(cte: exp.CTE) -> list[exp.Expr]:
+def search_and_cycle_of(cte: exp.CTE) -> list[exp.Expr]:
     """Return the SEARCH and the CYCLE clause of a parsed query of WITH, as far as it has them."""
     return [cte.args[name] for name in ("search", "cycle") if cte.args.get(name)]
 
 
 def _added_names(cte: exp.CTE) -> list[str]:
-    return [name.name for clause in clauses_of(cte) for name in (clause.expression, clause.args.get("using")) if name is not None]
+    return [name.name for clause in search_and_cycle_of(cte) for name in (clause.expression, clause.args.get("using")) if name is not None]
 
 
-def check_clauses(cte: exp.CTE, names: Sequence[str]) -> None:
+def check_search_and_cycle(cte: exp.CTE, names: Sequence[str]) -> None:
     """Check the names in the clauses.  names: of the query's own columns.  Raises SqlSyntaxError, DuplicateColumnError."""
     position, added = position_of(cte), _added_names(cte)
-    for clause in clauses_of(cte):
+    for clause in search_and_cycle_of(cte):
         word, listed = "cycle" if clause.args["kind"] == CYCLE else "search", [name.name for name in clause.this.expressions]
         for name in listed:
             if name not in names:
@@ -185,7 +185,7 @@ def check_clauses(cte: exp.CTE, names: Sequence[str]) -> None:
             raise SqlSyntaxError(f'column name "{name}" of SEARCH or CYCLE is already used in WITH query "{cte.alias}"', position=position)
 
 
-def passing_on(cte: exp.CTE, query: exp.Union) -> exp.Expr:
+def with_carried_columns(cte: exp.CTE, query: exp.Union) -> exp.Expr:
     """Return the parsed step with the added columns as further outputs, and without rows after a cycle.  Raises SqlErrors."""
     step = copy_of(query.expression.unnest())
     for side, node in (("left", query.this.unnest()), ("right", step)):
@@ -208,11 +208,11 @@ def passing_on(cte: exp.CTE, query: exp.Union) -> exp.Expr:
 
 
 def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names: Sequence[str]) -> BoundQuery:
-    """Compute the added columns of the start, or of a step from `passing_on`.  names: of the query's own columns."""
+    """Compute the added columns of the start, or of a step from `with_carried_columns`.  names: of the query's own columns."""
     given = [column(each.engine_name, each.type, nullable=True) for at, each in enumerate(bound.columns)]
     own, before = given[: len(names)], dict(zip(_added_names(cte), given[len(names) :]))
     values: list[Scalar] = list(own)
-    for clause in clauses_of(cte):
+    for clause in search_and_cycle_of(cte):
         keys = [own[names.index(name.name)] for name in clause.this.expressions]
         last = before.get((clause.args.get("using") or clause.expression).name)
         if clause.args["kind"] == BREADTH:
@@ -222,7 +222,7 @@ def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names
             continue
         row = make_row(keys)
         if clause.args["kind"] == CYCLE:
-            values.append(_cycle_mark(state, clause, refuse_equality(row), last))
+            values.append(_cycle_mark(state, clause, require_equality(row), last))
         values.append(make_call("ARRAY", [row], None) if last is None else make_call("array_append", [last, row], None))
     columns = [
         RelationColumn(name=name, engine_name=state.engine_name(), type=value.type, ordinal=at)
@@ -235,5 +235,5 @@ def _cycle_mark(state: QueryState, clause: exp.Expr, row: Scalar, path: Scalar |
     constants = [state.scalar(clause.args[name], QueryScope((), ()), Clause.VALUES) for name in ("to", "default")]
     (to, default), type_ = unify(constants, "CYCLE")
     if path is None:
-        return refuse_equality(default)
+        return require_equality(default)
     return case_of([(make_call("=ANY", [row, path], None), to)], default, type_)

@@ -56,8 +56,8 @@ def guarded(policy: Scalar | None, conditions: Sequence[Scalar]) -> list[Scalar]
     """Return bound conditions behind a bound policy."""
     if policy is None:
         return list(conditions)
-    return [*conjuncts_of(policy), *[each if is_harmless(each) else _behind(policy, each) for each in conditions]]
+    return [*conjuncts_of(policy), *[each if is_harmless(each) else _guarded_by(policy, each) for each in conditions]]
 
 
-def _behind(policy: Scalar, condition: Scalar) -> Scalar:
+def _guarded_by(policy: Scalar, condition: Scalar) -> Scalar:
     return case_of([(policy, condition)], constant(False, BOOL), BOOL)

@@ -207,7 +207,7 @@ class BaseSource:
         self.filters.append(condition)
 
 
-class PassedSource(BaseSource):
+class PushdownSource(BaseSource):
     """A base table inside a sub-query or view, to which conditions on the query's outputs can be pushed down.
 
     inner: the table as the sub-query uses it; names: engine name of each output that is a column of it, and of that column.

@@ -22,13 +22,13 @@ from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.row_locks import bind_locks, lock_words
-from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PassedSource, QueryScope, RelationColumn
-from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.scalars.coerce import refuse_equality
+from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PushdownSource, QueryScope, RelationColumn
+from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
+from dsdb.sql.bind.scalars.coerce import require_equality
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import equality_key, make_call
-from dsdb.sql.bind.scalars.pattern_order import has_other_order, in_asked_order
+from dsdb.sql.bind.scalars.pattern_order import has_other_order, in_using_order
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.errors import (
     AmbiguousColumnError,
@@ -83,7 +83,7 @@ class _Item(msgspec.Struct, kw_only=True):
 
 def bind_select(state: QueryState, select: exp.Select, environment: Environment) -> BoundQuery:
     """Bind a SELECT.  A column has the type UNKNOWN if no context determines its type.  Raises SqlError."""
-    refuse_clauses(select, *_CLAUSES)
+    allow_clauses(select, *_CLAUSES)
     if select.args.get("kind") or select.args.get("operation_modifiers"):
         raise FeatureNotSupportedError("SELECT AS and its modifiers are not supported", position=position_of(select))
     from_ = select.args.get("from_")
@@ -127,7 +127,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     if select.args.get("locks"):
         body = bind_locks(state, select, body, scope)
     passes = not (has_sets or is_grouped or body.is_distinct or body.counts or window_calls(*body.results))
-    filterable = [_passed(source, items) for source in item.filterable] if passes else []
+    filterable = [_pushdown_source(source, items) for source in item.filterable] if passes else []
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
 
 
@@ -142,9 +142,9 @@ def _may_pass_spellings(body: Select) -> bool:
     return bool(names) and not names.isdisjoint(column_names(node for node in own_nodes(*body.results) if isinstance(node, SubQuery)))
 
 
-def _passed(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
+def _pushdown_source(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
     """Return a table for conditions on the outputs that are its columns."""
-    return PassedSource(
+    return PushdownSource(
         source,
         {
             found.column.engine_name: found.bound.name
@@ -208,11 +208,11 @@ def _star(raw: exp.Expr) -> tuple[str, ...] | None:
     star = raw if isinstance(raw, exp.Star) else raw.this if isinstance(raw, exp.Column) else None
     if not isinstance(star, exp.Star):
         return None
-    refuse_clauses(star)
+    allow_clauses(star)
     return tuple(part.name for part in raw.parts[:-1]) if isinstance(raw, exp.Column) else ()
 
 
-def _reference(raw: exp.Expr, items: Sequence[_Item], clause: Clause) -> _Item | None:
+def _output_at_position(raw: exp.Expr, items: Sequence[_Item], clause: Clause) -> _Item | None:
     """Return the output column for an element of ORDER BY, GROUP BY or DISTINCT ON that is a position, or None if it is not one."""
     if not isinstance(raw, exp.Literal) or raw.is_string:
         if isinstance(raw, exp.Literal) and raw.is_string:
@@ -247,17 +247,17 @@ def _orders(state: QueryState, select: exp.Select, scope: QueryScope, items: Seq
             bound += [ordered(element, state.scalar(raw, scope, Clause.ORDER_BY)) for raw in element.this.expressions]
             continue
         raw = element.this
-        item = _reference(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
+        item = _output_at_position(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
         node = _output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.ORDER_BY), items)
-        bound.append(ordered(element, _asked_key(element, node, items)))
+        bound.append(ordered(element, _using_key(element, node, items)))
     return bound
 
 
-def _asked_key(element: exp.Expr, node: Scalar, items: Sequence[_Item]) -> Scalar:
+def _using_key(element: exp.Expr, node: Scalar, items: Sequence[_Item]) -> Scalar:
     """Return a key in the order that USING asks for.  An output keeps its collation, so then the key is a value of its own."""
     if has_other_order(element, node):
         node = next((each.bound for each in items if _is_output(node, [each])), node)
-    return in_asked_order(element, node)
+    return in_using_order(element, node)
 
 
 def _output(item: _Item) -> Scalar:
@@ -289,10 +289,10 @@ def _distinct_on(
     on = distinct.args["on"]
     nodes: list[Scalar] = []
     for raw in on.expressions if isinstance(on, exp.Tuple) else [on.this if isinstance(on, exp.Paren) else on]:
-        item = _reference(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
+        item = _output_at_position(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
         nodes.append(_output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.SELECT), items))
     for element in [each for each in (select.args["order"].expressions if orders else ()) if each.args.get("using")]:
-        asked = [_asked_key(element, node, items) if node.type.is_text else node for node in nodes]
+        asked = [_using_key(element, node, items) if node.type.is_text else node for node in nodes]
         nodes = [key if _is_among(key, sorted_values(orders)) else node for key, node in zip(asked, nodes)]
     for index, order in enumerate(orders):
         before = sorted_values(orders[:index])
@@ -310,7 +310,7 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
     group = select.args.get("group")
     if group is None:
         return grouping
-    refuse_clauses(group, "expressions", "all")
+    allow_clauses(group, "expressions", "all")
     grouping.is_plain = not any(isinstance(raw, exp.GroupingSets | exp.Rollup | exp.Cube) for raw in group.expressions)
     owners: dict[str, _Item] = {}  # the first output that each key stands for
 
@@ -319,7 +319,7 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
             return GroupingList(_GROUPING_KINDS[type(raw)], tuple(map(element, raw.expressions)))
         if isinstance(raw, exp.Paren):
             return element(raw.this)
-        item = _reference(raw, items, Clause.GROUP_BY)
+        item = _output_at_position(raw, items, Clause.GROUP_BY)
         if item is None and isinstance(raw, exp.Column) and len(raw.parts) == 1 and not scope.has(raw.name):
             item = _named_output(raw, items, Clause.GROUP_BY)
         if item is None and find(raw, exp.Query):
@@ -328,7 +328,7 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
         if item is not None and group_aggregates(item.bound):
             state.scalar(item.raw.this if isinstance(item.raw, exp.Alias) else item.raw or raw, scope, Clause.GROUP_BY)
         bound = item.bound if item is not None else state.scalar(raw, scope, Clause.GROUP_BY)
-        key = grouping.key_of(refuse_equality(bound)) or _add_key(state, grouping, bound)
+        key = grouping.key_of(require_equality(bound)) or _add_key(state, grouping, bound)
         item = item or next((each for each in items if is_same(each.bound, bound)), None)
         if item is not None and owners.setdefault(key.column.name, item) is not item and not grouping.is_plain:
             # Two outputs with one expression are two keys: a grouping set can have one without the other.
@@ -383,9 +383,9 @@ def _with_outputs(
         orders = [order.of(_sort_key(order.value, items)) for order in orders]
     # PostgreSQL always sorts for DISTINCT ON, and applications count on that order.
     is_implied = not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
-    implied = [ordered(None, refuse_equality(key)) for key in distinct_on] if is_implied else []
+    implied = [ordered(None, require_equality(key)) for key in distinct_on] if is_implied else []
     for item in items if distinct is not None and not distinct_on else ():
-        refuse_equality(item.bound)
+        require_equality(item.bound)
     if distinct is not None and not distinct_on and not all(item.column.type.has_plain_equality for item in items):
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
         distinct_on = [_output(item) if has_volatile(item.bound) else item.bound for item in items]
@@ -411,7 +411,7 @@ def _sort_key(key: Scalar, items: Sequence[_Item]) -> Scalar:
 # ---- The WINDOW clause ----
 
 
-_PARTS = ("partition_by", "order", "spec")
+_WINDOW_CLAUSES = ("partition_by", "order", "spec")
 
 
 def inline_windows(select: exp.Select, check: Callable[[exp.Expr], object]) -> exp.Select:
@@ -432,17 +432,17 @@ def inline_windows(select: exp.Select, check: Callable[[exp.Expr], object]) -> e
     for window in [window for part in parts for window in find_all(part, exp.Window) if window.args.get("alias")]:
         used.add(window.args["alias"].name)
         complete = _inherit_clauses(window, defined)
-        for name in _PARTS:
+        for name in _WINDOW_CLAUSES:
             window.set(name, complete.args.get(name))
         window.set("alias", None)
     for name in sorted(defined.keys() - used):
-        for expression in (*defined[name].args["partition_by"], *_ordered(defined[name])):
+        for expression in (*defined[name].args["partition_by"], *_window_sort_keys(defined[name])):
             if find(expression, exp.Query) is None:
                 check(expression)
     return select
 
 
-def _ordered(window: exp.Window) -> list[exp.Expr]:
+def _window_sort_keys(window: exp.Window) -> list[exp.Expr]:
     order = window.args.get("order")
     return [] if order is None else [element.this for element in order.expressions]
 
@@ -461,14 +461,14 @@ def _inherit_clauses(window: exp.Window, defined: Mapping[str, exp.Window]) -> e
             if window.args.get(part) and (part == "partition_by" or base.args.get(part)):
                 raise WindowingError(f'cannot override {words} clause of window "{name}"', position=position)
         if base.args.get("spec"):
-            is_bare = not any(window.args.get(part) for part in _PARTS) and window.args.get("over")
+            is_bare = not any(window.args.get(part) for part in _WINDOW_CLAUSES) and window.args.get("over")
             raise WindowingError(
                 f'cannot copy window "{name}" because it has a frame clause',
                 hint="Omit the parentheses in this OVER clause." if is_bare else None,
                 position=position,
             )
     inherited = copy_of(base)
-    for part in _PARTS:
+    for part in _WINDOW_CLAUSES:
         if inherited.args.get(part) and not copied.args.get(part):
             copied.set(part, inherited.args[part])
     return copied

@@ -2,7 +2,7 @@
 
 Invariants:
 - All engine names in a statement are different.
-- A clause that is not supported is rejected, never ignored (`refuse_clauses`).
+- A clause that is not supported is rejected, never ignored (`allow_clauses`).
 """
 
 import enum
@@ -315,7 +315,7 @@ _WORDS = {"locks": "FOR UPDATE or FOR SHARE", "sample": "TABLESAMPLE", "into": "
 """The SQL names of clauses that sqlglot names differently."""
 
 
-def refuse_clauses(node: exp.Expr, *known: str) -> None:
+def allow_clauses(node: exp.Expr, *known: str) -> None:
     """Check that a node has no other clauses than `known`.  Raises FeatureNotSupportedError."""
     for name, value in node.args.items():
         if value and name not in known:

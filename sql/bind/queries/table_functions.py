@@ -19,14 +19,14 @@ from dsdb.sql.bind.queries.expansion import Expansions
 from dsdb.sql.bind.queries.scope import (
     BoundQuery,
     FromItem,
-    PassedSource,
+    PushdownSource,
     QueryScope,
     Relation,
     RelationColumn,
     function_relation,
     outputs_for,
 )
-from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.calls import is_built_in
 from dsdb.sql.bind.scalars.coerce import coerce
@@ -36,8 +36,9 @@ from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_SET_FUNC
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.scalars.routines.bodies import result_form
-from dsdb.sql.bind.scalars.routines.calls import Resolved, call_node, resolve_function
+from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, call_node, resolve_function
 from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call, inlining, is_plain, of_type, simple_query, with_arguments
+from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
 from dsdb.sql.bind.type_names import type_from
@@ -83,7 +84,7 @@ class _ArgumentBinder(Binder):
     """Binds the arguments of a function in FROM."""
 
     def __init__(self, state: QueryState, scope: QueryScope) -> None:
-        super().__init__(scope, state.context)
+        super().__init__(scope, state.context, bind_user_operator)
         self.state = state
         self.query_scope = scope
 
@@ -93,7 +94,7 @@ class _ArgumentBinder(Binder):
 
 def bind_table_function(state: QueryState, node: exp.Expr, environment: Environment) -> FromItem:
     """Bind a function in FROM, or the several of ROWS FROM.  One that returns no set is a relation with one row.  Raises SqlErrors."""
-    refuse_clauses(node, "this", "rows_from", "alias", "joins", "ordinality", "view", "outer", "cross_apply", "db", "catalog")
+    allow_clauses(node, "this", "rows_from", "alias", "joins", "ordinality", "view", "outer", "cross_apply", "db", "catalog")
     alias, position = node.args.get("alias"), position_of(node)
     binder, calls = _ArgumentBinder(state, environment.parent or QueryScope((), ())), _calls(node)
     functions = [_function(each, binder, is_alone=len(calls) == 1 and not node.args.get("ordinality")) for each in calls]
@@ -155,10 +156,10 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
             raise _needless_definitions(node, "JSON_TABLE")
         return _Function(name, table_columns(function, binder), is_set=True, is_row=True)
     arguments = resolve_function(function, binder, is_built_in) if isinstance(function, exp.Anonymous) else function.expressions
-    if isinstance(arguments, Resolved):
-        return _of_user(arguments, node, binder, is_alone=is_alone)._replace(name=name)
+    if isinstance(arguments, ResolvedCall):
+        return _user_function(arguments, node, binder, is_alone=is_alone)._replace(name=name)
     if name in _TO_RECORDS or (name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS) and _definitions(node)):
-        return _of_json(name, list(map(binder.bind, arguments)), node, binder.state)
+        return _json_function(name, list(map(binder.bind, arguments)), node, binder.state)
     if name in SET_FUNCTIONS:
         found = _Function(name, set_columns(name, arguments, binder.bind, position_of(function)), is_set=True)
     else:
@@ -172,7 +173,7 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
     return found
 
 
-def _of_json(name: str, arguments: list[Scalar], node: exp.Expr, state: QueryState) -> _Function:
+def _json_function(name: str, arguments: list[Scalar], node: exp.Expr, state: QueryState) -> _Function:
     """Bind a call that makes rows of JSON, and has a list of their columns."""
     defined = row_of(*zip(*_defined_columns(state, node)))
     if name in _TO_RECORDS:
@@ -202,7 +203,7 @@ def _with_fields(function: _Function, node: exp.Expr, state: QueryState) -> _Fun
     return _Function(function.name, columns, is_set=True, is_row=True, row_type=type_ if type_.row_type_id else None)
 
 
-def _of_user(resolved: Resolved, node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Function:
+def _user_function(resolved: ResolvedCall, node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Function:
     """Bind the call of a user's function."""
     routine, result = resolved.call.routine, resolved.call.result
     if result == RECORD:
@@ -214,7 +215,7 @@ def _of_user(resolved: Resolved, node: exp.Expr, binder: _ArgumentBinder, *, is_
     names = [routine.outputs[0].name if routine.outputs else ""] if result.fields is None else result.fields.names
     if not routine.returns_set and result.fields is None:
         return _Function("", [(names[0], bind_routine_call(resolved, binder, position_of(node)))], is_set=False)
-    query = inlined_query(binder.state, resolved) if is_alone else None
+    query = _inlined_query(binder.state, resolved) if is_alone else None
     if query is not None:
         values: list[Scalar] = [column(each.engine_name, each.type, nullable=True) for each in query.columns]
     else:
@@ -277,7 +278,7 @@ def _item(state: QueryState, relation: Relation, values: Sequence[Scalar]) -> Fr
 # ---- Inlining ----
 
 
-def inlined_query(state: QueryState, resolved: Resolved) -> BoundQuery | None:
+def _inlined_query(state: QueryState, resolved: ResolvedCall) -> BoundQuery | None:
     """Return the rows of a call as a query, with a column for each of the result's; None if the function must be called.
 
     Inlining lets outer conditions reach the function's tables.  As in PostgreSQL, the function must return a set, be neither VOLATILE nor
@@ -303,7 +304,7 @@ def inlined_query(state: QueryState, resolved: Resolved) -> BoundQuery | None:
         state.row_access, state.view_depth = outside, depth
 
 
-def _with_result_types(state: QueryState, bound: BoundQuery, resolved: Resolved) -> BoundQuery:
+def _with_result_types(state: QueryState, bound: BoundQuery, resolved: ResolvedCall) -> BoundQuery:
     form, fields = result_form(resolved.call, [each.type for each in bound.columns]), resolved.call.result.fields
     values = bound.values()
     values = [of_type(coerce(value, type_, CastContext.ASSIGNMENT), type_) for value, type_ in zip(values, form.types)]
@@ -312,6 +313,8 @@ def _with_result_types(state: QueryState, bound: BoundQuery, resolved: Resolved)
     outputs = {state.engine_name(): value for value in values}
     tree = Select(outputs_of(outputs), state.derived(bound.tree))
     passed = {name: value.name for name, value in outputs.items() if isinstance(value, ColumnRef)}
-    filterable = [PassedSource(table, {name: own for name, own in passed.items() if own in table.positions}) for table in bound.filterable]
+    filterable = [
+        PushdownSource(table, {name: own for name, own in passed.items() if own in table.positions}) for table in bound.filterable
+    ]
     columns = [RelationColumn(name="", engine_name=name, type=value.type) for name, value in outputs.items()]
     return BoundQuery(tree=tree, columns=tuple(columns), filterable=tuple(filterable))

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 
 import msgspec
 
-from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, RelationColumn
+from dsdb.sql.bind.queries.scope import BoundQuery, PushdownSource, RelationColumn
 from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.scalars.coerce import coerce
@@ -92,7 +92,7 @@ def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:
     tree = Select(tuple(map(Output, inner, bound.values())), state.derived(bound.tree), limit=barrier())
     columns = [msgspec.structs.replace(each, engine_name=name) for name, each in inner.items()]
     filterable = [
-        PassedSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions}, is_harmless)
+        PushdownSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions}, is_harmless)
         for table in bound.filterable
     ]
     return BoundQuery(tree=tree, columns=tuple(columns), filterable=tuple(filterable))

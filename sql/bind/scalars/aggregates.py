@@ -14,16 +14,16 @@ from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_BUILT_IN, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import coerce, is_unknown, largest_common_scale, refuse_equality, refuse_order, without_relabelling
+from dsdb.sql.bind.scalars.coerce import coerce, is_unknown, largest_common_scale, require_equality, require_order, without_relabelling
 from dsdb.sql.bind.scalars.conditions import row_of
 from dsdb.sql.bind.scalars.database_order import before_ordering, sorted_value
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.json_constructors import GATHERING_AGGREGATES, gathered_pieces, returned_by_aggregate, standard_aggregate
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.pattern_order import in_asked_order
-from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, with_gathered_rows
+from dsdb.sql.bind.scalars.pattern_order import in_using_order
+from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, as_array_reduction
 from dsdb.sql.bind.scalars.routines.arguments import aggregate_parts
-from dsdb.sql.bind.scalars.routines.calls import Resolved
+from dsdb.sql.bind.scalars.routines.calls import ResolvedCall
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     FrameOffsetError,
@@ -81,7 +81,7 @@ def bind_aggregate_call(node: exp.Expr, name: str, arguments: list[exp.Expr], bi
         raise WrongObjectTypeError(f"window function {name} requires an OVER clause", position=position)
     if not windowed and not context.allow_aggregates:
         raise GroupingError(f"aggregate functions are not allowed in {context.clause}", position=position)
-    inner = Binder(binder.scope, context.within(f"the arguments of {name}", allow_aggregates=windowed and context.allow_aggregates))
+    inner = binder.within(f"the arguments of {name}", allow_aggregates=windowed and context.allow_aggregates)
     order: exp.Expr | None = node.args.get("order")
     distinct = False
     if arguments and isinstance(arguments[-1], exp.Order):
@@ -127,7 +127,7 @@ def bind_aggregate_call(node: exp.Expr, name: str, arguments: list[exp.Expr], bi
     return _distinct(call, windowed, position) if distinct else call
 
 
-def bind_user_aggregate(node: exp.Expr, resolved: Resolved, binder: Binder) -> Scalar:
+def bind_user_aggregate(node: exp.Expr, resolved: ResolvedCall, binder: Binder) -> Scalar:
     """Bind the call of a user's aggregate.  Its arguments are bound already, because only their types tell that it is one."""
     routine, parts, context = resolved.call.routine, aggregate_parts(node), binder.context
     assert routine.aggregate is not None, routine.name
@@ -150,7 +150,7 @@ def bind_user_aggregate(node: exp.Expr, resolved: Resolved, binder: Binder) -> S
         raise FeatureNotSupportedError(f"{words} is not implemented for window functions", position=position)
     if windowed and routine.aggregate.plain.modification != "r":
         raise FeatureNotSupportedError(f"aggregate function {routine.signature} does not support use as a window function")
-    of_keys = Binder(binder.scope, context.within(f"the arguments of {node.name}"))
+    of_keys = binder.within(f"the arguments of {node.name}")
     return aggregate_call(resolved, [_bind_ordered(item, of_keys) for item in parts.order], binder, is_distinct=parts.is_distinct)
 
 
@@ -166,7 +166,7 @@ def finish_aggregate(node: exp.Expr, bound: Scalar, binder: Binder) -> Scalar:
         whole = whole.parent
     if isinstance(whole.parent, exp.Filter | exp.Window) and whole.arg_key == "this":
         return bound
-    return returned_by_aggregate(node, with_gathered_rows(bound), binder)
+    return returned_by_aggregate(node, as_array_reduction(bound), binder)
 
 
 def _aggregated_values(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> tuple[str, list[Scalar]]:
@@ -191,7 +191,7 @@ def _distinct(call: AggregateCall, has_over: bool, position: int | None) -> Scal
         message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"
         raise InvalidColumnReferenceError(message, position=position)
     for argument in arguments:
-        refuse_equality(argument)
+        require_equality(argument)
     if call.name != "count" and all(key.value.type.named_collation is None for key in call.order):
         # The aggregate gets the distinct values in their order.
         call = call.with_arguments([sorted_value(call.arguments[0]), *call.arguments[1:]])
@@ -199,29 +199,29 @@ def _distinct(call: AggregateCall, has_over: bool, position: int | None) -> Scal
 
 
 def _bind_ordered(node: exp.Expr, binder: Binder) -> SortKey:
-    bound = refuse_order(in_asked_order(node, binder.bind(node.this)))
+    bound = require_order(in_using_order(node, binder.bind(node.this)))
     value = sorted_value(coerce(bound, TEXT) if is_unknown(bound) else bound)
     return SortKey(value, bool(node.args.get("desc")), bool(node.args.get("nulls_first")))
 
 
 @rule(exp.WithinGroup)
 def _bind_within_group(node: exp.Expr, binder: Binder) -> Scalar:
-    if is_hypothetical(node):
-        return binder.bind(as_counts(node, None))
+    if _is_hypothetical(node):
+        return binder.bind(_as_counts(node, None))
     # Binding the call moves the ORDER BY from this node into the call.
     return binder.bind(node.this)
 
 
 @rule(exp.Filter)
 def _bind_filter(node: exp.Expr, binder: Binder) -> Scalar:
-    if is_hypothetical(node.this):
-        return binder.bind(as_counts(node.this, node.expression.this))
+    if _is_hypothetical(node.this):
+        return binder.bind(_as_counts(node.this, node.expression.this))
     call = binder.bind(node.this)
     if isinstance(call, AggregateCall) and call.overload.kind is not FunctionKind.AGGREGATE:
         raise FeatureNotSupportedError("FILTER is not implemented for non-aggregate window functions", position=position_of(node))
     if not isinstance(call, AggregateCall):
         raise WrongObjectTypeError("FILTER specified, but the function is not an aggregate", position=position_of(node))
-    inner = Binder(binder.scope, binder.context.within("FILTER"))
+    inner = binder.within("FILTER")
     condition = inner.bind_condition(node.expression.this, "FILTER")
     return finish_aggregate(node, call.with_condition(condition), binder)
 
@@ -241,8 +241,7 @@ def _bind_window(node: exp.Expr, binder: Binder) -> Scalar:
         raise WindowingError(f"window functions are not allowed in {context.clause}", position=position)
     if node.args.get("alias"):
         raise UndefinedObjectError(f'window "{node.args["alias"].name}" does not exist', position=position)
-    inner_context = context.within("a window definition", allow_aggregates=context.allow_aggregates)
-    inner = Binder(binder.scope, inner_context)
+    inner = binder.within("a window definition", allow_aggregates=context.allow_aggregates)
     call = binder.bind(node.this)
     if not isinstance(call, AggregateCall):
         raise WrongObjectTypeError("OVER specified, but the function is neither a window function nor an aggregate", position=position)
@@ -251,7 +250,7 @@ def _bind_window(node: exp.Expr, binder: Binder) -> Scalar:
     partition = tuple([inner.bind(item) for item in node.args.get("partition_by") or ()])
     order, spec = node.args.get("order"), node.args.get("spec")
     keys = () if order is None else tuple([_bind_ordered(item, inner) for item in order.expressions])
-    return finish_aggregate(node, call.with_over(Over(partition, keys, None if spec is None else bind_frame(spec, keys, inner))), binder)
+    return finish_aggregate(node, call.with_over(Over(partition, keys, None if spec is None else _bind_frame(spec, keys, inner))), binder)
 
 
 # ---- Window frames ----
@@ -268,7 +267,7 @@ _OFFSET_TYPES = {
 """The type of an offset of RANGE, by the type of the key."""
 
 
-def bind_frame(spec: exp.Expr, order: Sequence[SortKey], binder: Binder) -> WindowFrame:
+def _bind_frame(spec: exp.Expr, order: Sequence[SortKey], binder: Binder) -> WindowFrame:
     """Bind a frame.  order: the window's bound ORDER BY.  Raises SqlError.
 
     An offset of ROWS and GROUPS is a BIGINT.  An offset of RANGE has the widest type of its key's family, and is never rounded to the key.
@@ -286,7 +285,9 @@ def bind_frame(spec: exp.Expr, order: Sequence[SortKey], binder: Binder) -> Wind
             if any(isinstance(node, exp.Column) and not VARIABLE.is_on(node) for node in nodes):
                 raise InvalidColumnReferenceError(f"argument of {kind} must not contain variables", position=position_of(value))
             offset = binder.bind(value)
-            offset = _checked(_range_offset(offset, order) if kind == "RANGE" else coerce(offset, BIGINT, CastContext.ASSIGNMENT), side)
+            offset = _checked_offset(
+                _range_offset(offset, order) if kind == "RANGE" else coerce(offset, BIGINT, CastContext.ASSIGNMENT), side
+            )
         ends.append(FrameEnd(spec.text(f"{side}_side").upper() or "CURRENT ROW", offset))
     return WindowFrame(kind, ends[0], ends[1], spec.text("exclude").upper())
 
@@ -316,7 +317,7 @@ def _range_offset(offset: Scalar, order: Sequence[SortKey]) -> Scalar:
     return coerce(offset, wanted)
 
 
-def _checked(offset: Scalar, side: str) -> Scalar:
+def _checked_offset(offset: Scalar, side: str) -> Scalar:
     """Return an offset, unless it is an invalid constant.  The engine checks the others."""
     if not is_constant(offset):
         return offset
@@ -334,7 +335,7 @@ def _checked(offset: Scalar, side: str) -> Scalar:
 # ---- Hypothetical-set aggregates ----
 
 
-_NAMES = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
+_HYPOTHETICAL = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
 
 
 class DirectArgument(exp.Expression, exp.Func):
@@ -351,12 +352,12 @@ def _bind_direct(node: exp.Expr, binder: Binder) -> Scalar:
     return direct(binder.bind(node.this))
 
 
-def is_hypothetical(node: exp.Expr) -> bool:
+def _is_hypothetical(node: exp.Expr) -> bool:
     """Tell whether a parsed node is such a call with its WITHIN GROUP."""
-    return isinstance(node, exp.WithinGroup) and isinstance(node.this, exp.Anonymous) and node.this.name in _NAMES
+    return isinstance(node, exp.WithinGroup) and isinstance(node.this, exp.Anonymous) and node.this.name in _HYPOTHETICAL
 
 
-def as_counts(node: exp.Expr, condition: exp.Expr | None) -> exp.Expr:
+def _as_counts(node: exp.Expr, condition: exp.Expr | None) -> exp.Expr:
     """Return the expression for a call.  condition: of its FILTER.  Raises UndefinedFunctionError.
 
     rank(v) WITHIN GROUP (ORDER BY x)          ─▶  1 + count(*) FILTER (WHERE x sorts before v)
@@ -369,17 +370,17 @@ def as_counts(node: exp.Expr, condition: exp.Expr | None) -> exp.Expr:
         raise UndefinedFunctionError(f"function {name} does not exist with these arguments", hint=hint, position=position_of(node.this))
 
     def count(*conditions: exp.Expr, counted: exp.Expr | None = None) -> exp.Expr:
-        made, where = _call("count", counted or exp.Star()), [*conditions, *([] if condition is None else [condition])]
+        made, where = _built_in_call("count", counted or exp.Star()), [*conditions, *([] if condition is None else [condition])]
         return exp.Filter(this=made, expression=exp.Where(this=exp.and_(*where))) if where else made
 
     before = _sorts_before(order, [DirectArgument(this=copy_of(value)) for value in values], if_equal=name == "cume_dist")
-    rows = exp.Distinct(expressions=[_call("row", *[item.this for item in order])]) if name == "dense_rank" else None
+    rows = exp.Distinct(expressions=[_built_in_call("row", *[item.this for item in order])]) if name == "dense_rank" else None
     # The values also stand outside of the aggregate, so that they must be the same for the whole group.
-    zero = exp.Mul(this=_call("num_nulls", *values), expression=exp.Literal.number(0))
+    zero = exp.Mul(this=_built_in_call("num_nulls", *values), expression=exp.Literal.number(0))
     found = exp.Add(this=count(before, counted=rows), expression=zero)
     if name == "percent_rank":
-        return _share(found, _call("greatest", count(), exp.Literal.number(1)))
-    return _share(_plus_one(found), _plus_one(count())) if name == "cume_dist" else _plus_one(found)
+        return _fraction(found, _built_in_call("greatest", count(), exp.Literal.number(1)))
+    return _fraction(_plus_one(found), _plus_one(count())) if name == "cume_dist" else _plus_one(found)
 
 
 def _sorts_before(order: Sequence[exp.Expr], values: Sequence[exp.Expr], *, if_equal: bool) -> exp.Expr:
@@ -387,12 +388,12 @@ def _sorts_before(order: Sequence[exp.Expr], values: Sequence[exp.Expr], *, if_e
     for item, value in reversed(list(zip(order, values))):
         is_less = (exp.GT if item.args.get("desc") else exp.LT)(this=copy_of(item.this), expression=copy_of(value))
         null, other = (item.this, value) if item.args.get("nulls_first") else (value, item.this)
-        by_null = exp.GT(this=_call("num_nulls", null), expression=_call("num_nulls", other))
+        by_null = exp.GT(this=_built_in_call("num_nulls", null), expression=_built_in_call("num_nulls", other))
         result = exp.or_(is_less, by_null, exp.and_(exp.NullSafeEQ(this=copy_of(item.this), expression=copy_of(value)), result))
     return result
 
 
-def _call(name: str, *arguments: exp.Expr) -> exp.Expr:
+def _built_in_call(name: str, *arguments: exp.Expr) -> exp.Expr:
     call = exp.Anonymous(this=name, expressions=[copy_of(argument) for argument in arguments])
     IS_BUILT_IN.put(call)
     return call
@@ -402,5 +403,5 @@ def _plus_one(number: exp.Expr) -> exp.Expr:
     return exp.Add(this=number, expression=exp.Literal.number(1))
 
 
-def _share(part: exp.Expr, whole: exp.Expr) -> exp.Expr:
+def _fraction(part: exp.Expr, whole: exp.Expr) -> exp.Expr:
     return exp.Div(this=exp.Cast(this=part, to=parse_type("float8")), expression=whole, typed=True)

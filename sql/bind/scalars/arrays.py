@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.literal_parameters import of_literals, slot_of
+from dsdb.sql.bind.literal_parameters import fold_literals, slot_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -50,7 +50,7 @@ def array_of_items(items: list[Scalar], position: int | None, convert: Callable[
     made = make_call("ARRAY_OF_ARRAYS" if True in known else "ARRAY", items, position)
     make = made.overload.evaluate if isinstance(made, Call) else None
     assert make is not None, made
-    if (computed := of_literals(made.operands, made.type, make)) is not None:
+    if (computed := fold_literals(made.operands, made.type, make)) is not None:
         return computed
     if sum(map(is_constant, made.operands)) == len(items):  # pins all at once
         return constant(make(*map(constant_of, made.operands)), made.type, position=position)

@@ -14,7 +14,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
-from dsdb.sql.bind.stored.notes import sighting_of
+from dsdb.sql.bind.stored.notes import annotation_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
@@ -119,7 +119,7 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     access: Access | None = None
     is_seeded: bool = False
     names: Names | None = None
-    is_trial: bool = False
+    is_validating: bool = False
     """Whether the statement is only checked, as a part of a new routine's body.  Its indexes may be created later."""
     called: list[RoutineDescriptor] = []
     """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
@@ -139,9 +139,13 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
 
 
 class Binder:
-    """Binds the nodes of one expression with the rules that `rule` registers."""
+    """Binds the nodes of one expression with the rules that `rule` registers.
 
-    def __init__(self, scope: Scope, context: BindContext) -> None:
+    bind_user_operator: runs before the rule of an operator, and returns None for a built-in one (`routines.operators`).
+    """
+
+    def __init__(self, scope: Scope, context: BindContext, bind_user_operator: "Callable[[exp.Expr, Binder], Scalar | None]") -> None:
+        self.bind_user_operator = bind_user_operator
         self.scope = scope
         self.context = context
         self._ahead: dict[int, tuple[exp.Expr, Scalar]] = {}
@@ -154,12 +158,16 @@ class Binder:
         rule = _RULES.get(type(node))
         if rule is None:
             raise FeatureNotSupportedError(f"the expression {_sql_excerpt(node)} is not supported", position=position_of(node))
-        bound = (OVERLOADING[0](node, self) if SPELLING.is_on(node) else None) or rule(node, self)
-        if (sighting := sighting_of(node)) is not None:
-            sighting.type = bound.type
-            sighting.declared = bound.declared_type
-            sighting.engine_name = column_of(bound) or ""
+        bound = (self.bind_user_operator(node, self) if SPELLING.is_on(node) else None) or rule(node, self)
+        if (annotation := annotation_of(node)) is not None:
+            annotation.type = bound.type
+            annotation.declared = bound.declared_type
+            annotation.engine_name = column_of(bound) or ""
         return bound
+
+    def within(self, clause: str, *, allow_aggregates: bool = False) -> "Binder":
+        """Return a binder for a part of the expression that counts as another clause."""
+        return Binder(self.scope, self.context.within(clause, allow_aggregates=allow_aggregates), self.bind_user_operator)
 
     def bind_ahead(self, node: exp.Expr) -> Scalar:
         """Bind an operand to learn its type.  The next `bind` of it takes this result, so nested operators are not bound over and over."""
@@ -195,8 +203,6 @@ def parameter_node(number: int, type_: SqlType, parameters: ParameterTypes, *, i
 Rule: TypeAlias = Callable[[Any, Binder], Scalar]
 """Takes a node of one of its classes."""
 _RULES: dict[type[exp.Expr], Rule] = {}
-OVERLOADING: list[Callable[[exp.Expr, Binder], Scalar | None]] = []
-"""The one function that comes before the rules of operators, and binds those that are a user's (`routines.operators`)."""
 
 
 def rule(*classes: type[exp.Expr]) -> Callable[[Rule], Rule]:

@@ -22,13 +22,13 @@ from dsdb.sql.bind.scalars.json_constructors import CLAUSE_CONSTRUCTORS, CONSTRU
 from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_TEST, populated
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
-from dsdb.sql.bind.scalars.ranges import constructed, multirange_of
+from dsdb.sql.bind.scalars.ranges import multirange_of, range_constructor
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
-from dsdb.sql.bind.scalars.rewritten_calls import DERIVED_CALLS
-from dsdb.sql.bind.scalars.routines.calls import Resolved, resolve_function
+from dsdb.sql.bind.scalars.rewritten_calls import REWRITTEN_CALLS
+from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, resolve_function
 from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.routines.references import bind_operator_function
-from dsdb.sql.bind.scalars.routines.search_configurations import CONFIGURED_CALLS
+from dsdb.sql.bind.scalars.routines.search_configurations import SEARCH_CALLS
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
@@ -95,13 +95,13 @@ def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
     if len(parts := dotted_name(node)) == 2 and (named := binder.context.find_type(parts)) is not None and named.ranges is not None:
         return _bind_as_cast(node, list(map(binder.bind, node.expressions)), named, binder)
     found = resolve_function(node, binder, is_built_in)
-    if isinstance(found, Resolved):
+    if isinstance(found, ResolvedCall):
         if found.call.routine.aggregate is not None:
             return finish_aggregate(node, bind_user_aggregate(node, found, binder), binder)
         if found.call.routine.returns_set:
             check_set_place(node, binder)
         return bind_routine_call(found, binder, position)
-    arguments = listed_arguments(node, found, binder)
+    arguments = _expand_variadic(node, found, binder)
     if isinstance(arguments, Scalar):
         return arguments
     special = _SPECIAL.get(name)
@@ -184,7 +184,7 @@ def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Bin
 def _bind_as_cast(node: exp.Expr, arguments: list[Scalar], target: SqlType, binder: Binder) -> Scalar:
     """Bind a type's name as a function: date(x) is CAST(x AS date), and timestamp(day, time) is their sum."""
     types = [argument.type for argument in arguments]
-    if target.subtype is not None and (made := constructed(target, arguments)) is not None:
+    if target.subtype is not None and (made := range_constructor(target, arguments)) is not None:
         return made
     if target.plain in (TIMESTAMP, TIMESTAMPTZ) and len(arguments) == 2:
         time = arguments[1] if types[1] == TIMETZ and target == TIMESTAMPTZ else coerce(arguments[1], TIME)
@@ -239,10 +239,10 @@ def _date_part(name: str, source: Scalar, position: int | None) -> Scalar:
 
 def _bind_concat(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind concat, concat_ws or format, which convert arguments of any type to text (a BOOL to t or f)."""
-    return make_call(str(node.this), [shown(binder.bind(argument)) for argument in arguments], position_of(node))
+    return make_call(str(node.this), [_output_text(binder.bind(argument)) for argument in arguments], position_of(node))
 
 
-def shown(value: Scalar) -> Scalar:
+def _output_text(value: Scalar) -> Scalar:
     """Convert a bound node to the text that clients are shown: t or f for a BOOL, and a CHAR with its blanks."""
     value = with_blanks(value)
     if not is_unknown(value) and value.type == BOOL:
@@ -266,9 +266,9 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "hstore": lambda node, arguments, binder: constructed_hstore(list(map(binder.bind, arguments)), position_of(node)),
     "populate_record": lambda node, arguments, binder: populated_row(list(map(binder.bind, arguments)), position_of(node)),
     **dict.fromkeys(OPERATOR_FUNCTIONS, bind_operator_function),
-    **DERIVED_CALLS,
+    **REWRITTEN_CALLS,
     **OBJECT_CALLS,
-    **CONFIGURED_CALLS,
+    **SEARCH_CALLS,
     **JSON_CALLS,
     **CONSTRUCTORS,
     **QUERY_CALLS,
@@ -284,7 +284,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
 # ---- VARIADIC ----
 
 
-ITEMS_MAX = 100
+VARIADIC_ITEMS_MAX = 100
 """As many as PostgreSQL allows listed arguments.  Each of them binds the array again."""
 
 _ARGUMENTS_BEFORE = {
@@ -296,7 +296,7 @@ _ARGUMENTS_BEFORE = {
 """For each function that takes VARIADIC, the number of its other arguments."""
 
 
-def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> list[exp.Expr] | Scalar:
+def _expand_variadic(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> list[exp.Expr] | Scalar:
     """Return the parsed arguments of a call, with one for each item of an array after VARIADIC; or the bound call.  Raises SqlErrors.
 
         concat_ws('-', VARIADIC ARRAY[a, b])  ─▶  concat_ws('-', (ARRAY[a, b])[1], (ARRAY[a, b])[2])
@@ -316,11 +316,11 @@ def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     if not bound.type.is_array and not is_unknown(bound):
         raise DatatypeMismatchError("VARIADIC argument must be an array", position=position)
     lengths, firsts = _shape(array, bound)
-    if not lengths or math.prod(lengths) > ITEMS_MAX:
+    if not lengths or math.prod(lengths) > VARIADIC_ITEMS_MAX:
         whole = coerce(bound, array_of(TEXT)) if is_unknown(bound) else bound
         if (found := _of_whole_array(call.name, list(map(binder.bind, arguments)), whole, position)) is not None:
             return found
-        message = f"VARIADIC in {call.name} is only supported for ARRAY[...] and constant arrays, of 1 to {ITEMS_MAX} items"
+        message = f"VARIADIC in {call.name} is only supported for ARRAY[...] and constant arrays, of 1 to {VARIADIC_ITEMS_MAX} items"
         raise FeatureNotSupportedError(message, hint="List the arguments.", position=position)
     for place in itertools.product(*[range(first, first + length) for first, length in zip(firsts, lengths)]):
         item: exp.Expr = exp.Paren(this=copy_of(array))

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any
 
-from dsdb.sql.bind.scalars.session_formats import present_formats
+from dsdb.sql.bind.scalars.session_formats import current_formats
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.ir.scalars import Scalar, call_by_key, constant, parameter
@@ -28,10 +28,10 @@ _NOW = -1
 _READERS_MAX = 8
 
 
-def by_clock(text: Scalar, target: SqlType) -> Scalar:
+def clock_reading(text: Scalar, target: SqlType) -> Scalar:
     """Make the call that reads a node of type TEXT as a type, in the present formats."""
     note_since(FORMAT_OF_CLOCK_WORDS)
-    arguments = [text, parameter(_NOW, TIMESTAMPTZ, nullable=False), constant("|".join(present_formats()), TEXT)]
+    arguments = [text, parameter(_NOW, TIMESTAMPTZ, nullable=False), constant("|".join(current_formats()), TEXT)]
     return call_by_key("READ_BY_CLOCK(text,timestamptz,text)", arguments, target, nullable=text.is_nullable)
 
 

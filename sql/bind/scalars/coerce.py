@@ -13,12 +13,12 @@ from contextvars import ContextVar
 from functools import partial
 
 from dsdb.sql.bind.literal_parameters import converted
-from dsdb.sql.bind.scalars.clock_words import by_clock
+from dsdb.sql.bind.scalars.clock_words import clock_reading
 from dsdb.sql.bind.scalars.collations import collation_of_type, common_collation, has_collation, is_explicit
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.meant_types import as_meant, beside_meant, is_meant_for
-from dsdb.sql.bind.scalars.row_values import common_row_type, has_json, items_of_row, make_row, with_open_fields
-from dsdb.sql.bind.scalars.session_formats import cast_in_formats, present_formats, text_parser
+from dsdb.sql.bind.scalars.row_values import common_row_type, has_json, items_of_row, make_row, with_unknown_fields
+from dsdb.sql.bind.scalars.session_formats import cast_in_formats, current_formats, text_parser
 from dsdb.sql.bind.stored.notes import note_type
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
@@ -71,7 +71,7 @@ def is_unknown(node: Scalar) -> bool:
     return node.type.name is TypeName.UNKNOWN
 
 
-def as_decided(node: Scalar) -> Scalar:
+def with_inferred_type(node: Scalar) -> Scalar:
     """Return a parameter without a type with the one that a conversion has given it since; any other node as it is."""
     if isinstance(node, Parameter) and node.types is not None and is_unknown(node):
         return node.with_type(node.types.get(node.number))
@@ -162,7 +162,7 @@ def relabelled(node: Scalar, type_: SqlType) -> Scalar:
     return _cast(node, type_, False)
 
 
-def in_order_of(collation: Collation | None, nodes: Sequence[Scalar]) -> list[Scalar]:
+def in_collation(collation: Collation | None, nodes: Sequence[Scalar]) -> list[Scalar]:
     """Give operands a collation, except those whose own one compares in the same way."""
     return [node if order_of(node.type.item_collation) == order_of(collation) else collated(node, collation) for node in nodes]
 
@@ -187,7 +187,7 @@ def _coerce(node: Scalar, target: SqlType, context: CastContext) -> Scalar:
         return _as_decimal(node, source)
     if source.is_row and target.is_row and not source.row_type_id and target.fields is not None:
         return _coerce_fields(node, target, context)
-    if _is_same_value(source, target):
+    if _is_binary_coercible(source, target):
         return node.with_type(target, nullable=node.is_nullable) if isinstance(node, Constant) or is_literal(node) else node
     needed = cast_context(source, target) if target.element is None or not is_text_list(node) else CastContext.IMPLICIT
     if (target.element or target).name in OBJECT_NAMES and (source.element or source).is_text and source.is_array == target.is_array:
@@ -255,7 +255,7 @@ def _cast_in_formats(node: Scalar, target: SqlType, explicit: bool) -> Scalar:
     try:
         return cast_in_formats(node, target, lambda inner, type_: _cast(inner, type_, explicit)) or _cast(node, target, explicit)
     except ClockWordError:
-        return by_clock(_cast(node, TEXT, explicit), target)
+        return clock_reading(_cast(node, TEXT, explicit), target)
 
 
 def as_shown(node: Scalar) -> Scalar:
@@ -287,7 +287,7 @@ def _cast(node: Scalar, target: SqlType, explicit: bool) -> Scalar:
     return cast_of(node, target, explicit=explicit)
 
 
-def refuse_order(node: Scalar) -> Scalar:
+def require_order(node: Scalar) -> Scalar:
     """Return a node whose values are sorted or compared by size.
 
     Raises: UndefinedFunctionError for JSON, also in a row.
@@ -297,7 +297,7 @@ def refuse_order(node: Scalar) -> Scalar:
     return node
 
 
-def refuse_equality(node: Scalar) -> Scalar:
+def require_equality(node: Scalar) -> Scalar:
     """Return a node whose values are grouped or made distinct.  Raises UndefinedFunctionError for JSON."""
     if has_json(type_ := node.type):
         raise UndefinedFunctionError(f"could not identify an equality operator for type {type_}", hint=_JSON_HINT, position=node.position)
@@ -336,10 +336,10 @@ def _is_relabelling(source: SqlType, target: SqlType) -> bool:
     return source.name in _RELABELLED and target.name is TypeName.TEXT and order_of(source.collation) == order_of(target.collation)
 
 
-def _is_same_value(source: SqlType, target: SqlType) -> bool:
+def _is_binary_coercible(source: SqlType, target: SqlType) -> bool:
     """Return whether all values of `source` are valid values of `target`, so that no cast is needed."""
     if source.element is not None and target.element is not None:
-        return _is_same_value(source.element, target.element)
+        return _is_binary_coercible(source.element, target.element)
     if target == RECORD or source.collation != target.collation:
         return source.is_row
     if target.modifier is not None:
@@ -394,7 +394,7 @@ def _determine_type(node: Scalar, target: SqlType) -> Scalar:
         try:
             datum = text_reader(target, _formats_of(node))(value)
         except ClockWordError:
-            return by_clock(constant(value, TEXT), target)
+            return clock_reading(constant(value, TEXT), target)
         except SqlError as error:
             raise _with_position(error, node) from None
         decided = datum_type(datum) if target == NUMERIC else target
@@ -404,7 +404,7 @@ def _determine_type(node: Scalar, target: SqlType) -> Scalar:
 
 def _formats_of(literal: Constant) -> Formats:
     takes_zone = literal.takes_zone
-    return present_formats() if takes_zone is None else Formats(present_formats().zone_name) if takes_zone else DEFAULT_FORMATS
+    return current_formats() if takes_zone is None else Formats(current_formats().zone_name) if takes_zone else DEFAULT_FORMATS
 
 
 _BY_CLOCK = (TypeName.DATE, TypeName.TIME, TypeName.TIMETZ, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
@@ -514,7 +514,7 @@ def unify(nodes: Sequence[Scalar], what: str) -> tuple[list[Scalar], SqlType]:
     Raises: DatatypeMismatchError, and the errors of `parse_text` for a literal.
     """
     nodes = beside_meant(nodes)
-    type_ = common_type([with_open_fields(node) for node in nodes], what)
+    type_ = common_type([with_unknown_fields(node) for node in nodes], what)
     if type_.name is TypeName.DECIMAL and any(is_unknown(node) and is_constant(node) for node in nodes):
         # The digits of a quoted number count towards the common precision.
         nodes = [coerce(node, NUMERIC) if is_unknown(node) and is_constant(node) else node for node in nodes]
@@ -522,7 +522,7 @@ def unify(nodes: Sequence[Scalar], what: str) -> tuple[list[Scalar], SqlType]:
     type_ = fitting_literals(type_, nodes)
     if has_collation(nodes):
         type_ = type_.with_collation(collation := common_collation(nodes))
-        nodes = in_order_of(collation, nodes)
+        nodes = in_collation(collation, nodes)
     return [coerce_exactly(node, type_) for node in nodes], type_
 
 

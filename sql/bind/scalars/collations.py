@@ -19,7 +19,7 @@ from dsdb.sql.types.collation import C_COLLATION, DEFAULT_NAME, INDETERMINATE, C
 from dsdb.sql.types.sql_type import SqlType
 
 _locale: ContextVar[Locale | None] = ContextVar("locale of the database", default=None)
-present_locale = _locale.get
+current_locale = _locale.get
 
 
 class CollationMismatchError(SqlError):
@@ -40,7 +40,7 @@ def in_locale(locale: Locale | None) -> Iterator[None]:
 
 def collation_of_type(type_: SqlType) -> Collation | None:
     """Return the collation of a type's values.  NAME has "C", which only a database with a locale must tell from the default."""
-    return type_.item_collation or (C_COLLATION if type_.is_name and present_locale() is not None else None)
+    return type_.item_collation or (C_COLLATION if type_.is_name and current_locale() is not None else None)
 
 
 def collation_of(node: Scalar) -> Collation | None:
@@ -62,7 +62,7 @@ def common_collation(nodes: Sequence[Scalar]) -> Collation | None:
     return explicit[0] if explicit else merged(map(collation_of, nodes))
 
 
-def refuse_conflict(type_: SqlType) -> None:
+def check_determinate(type_: SqlType) -> None:
     """Raise CollationMismatchError if values that are sorted or grouped come from columns with different collations."""
     if type_.item_collation == INDETERMINATE:
         hint = "You can choose the collation by applying the COLLATE clause to one or both expressions."

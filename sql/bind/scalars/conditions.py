@@ -12,16 +12,16 @@ from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
-    as_decided,
     cast,
     coerce,
-    in_order_of,
+    in_collation,
     is_text_list,
     is_text_parameter,
     is_unknown,
-    refuse_equality,
-    refuse_order,
+    require_equality,
+    require_order,
     unify,
+    with_inferred_type,
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
@@ -107,7 +107,7 @@ def _of_one_collation(left: Scalar, right: Scalar, position: int | None, symbol:
     collation, nodes = common_collation((left, right)), _of_comparable_types(left, right, position, symbol)
     # All deterministic collations agree on what is equal.  Without a cast, the index of either operand can serve the comparison.
     is_alike = symbol in ("=", "<>") and all(node.type.with_collation(collation).has_plain_equality for node in nodes)
-    left, right = nodes if is_alike and all(node.type.has_plain_equality for node in nodes) else in_order_of(collation, nodes)
+    left, right = nodes if is_alike and all(node.type.has_plain_equality for node in nodes) else in_collation(collation, nodes)
     return left, right
 
 
@@ -163,7 +163,7 @@ def _comparable_arrays(left: Scalar, right: Scalar, symbol: str) -> tuple[Scalar
 
 def _comparable_rows(left: Scalar, right: Scalar, position: int | None) -> tuple[Scalar, Scalar]:
     """Give two rows one type.  Unlike the items of two written rows, their fields must have the same types."""
-    refuse_equality(left)
+    require_equality(left)
     check_comparable(left, right, position)
     if left.type.row_type_id and right.type.row_type_id:
         return left, right
@@ -254,7 +254,7 @@ def compare(operator: Comparator, left: Scalar, right: Scalar, position: int | N
         hint = "cast the operands to jsonb" if type_.is_json else None
         raise UndefinedFunctionError(f"operator does not exist: {type_} {operator} {type_}", hint=hint, position=position)
     if is_order:
-        refuse_order(left)
+        require_order(left)
     bound = comparison(operator, left, right)
     return with_block_bounds(bound) if is_order and type_.name is TypeName.TID and not is_bare else bound
 
@@ -391,13 +391,13 @@ def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scala
     if len(pairs) == 1:
         operand, items = pairs[0][0], [pairs[0][1]]
     elif any(left is not operand for left, _ in pairs):
-        nodes, common = unify([operand, *map(as_decided, items)], "IN")
+        nodes, common = unify([operand, *map(with_inferred_type, items)], "IN")
         if _needs_double(operand.type, common):
             nodes = [coerce(node, DOUBLE) for node in (operand, *nodes[1:])]
         operand, items = nodes[0], nodes[1:]
     else:
         items = [item for _, item in pairs]
-    refuse_equality(operand)
+    require_equality(operand)
     return in_list(operand, items)
 
 

@@ -13,7 +13,7 @@ Invariants:
 from collections.abc import Sequence
 
 from dsdb.sql.bind.scalars.coerce import relabelled
-from dsdb.sql.bind.scalars.collations import common_collation, present_locale
+from dsdb.sql.bind.scalars.collations import common_collation, current_locale
 from dsdb.sql.ir.scalars import Cast, Scalar
 from dsdb.sql.types.collation import Collation, named
 from dsdb.sql.types.default_order import with_default_order
@@ -22,7 +22,7 @@ from dsdb.sql.types.sql_type import SqlType
 
 def database_order() -> Collation | None:
     """Return the order of the default collation; None if it is that of code points."""
-    locale = present_locale()
+    locale = current_locale()
     return None if locale is None else locale.of_values
 
 

@@ -9,7 +9,7 @@ Invariants:
 - A test is true or raises an error.  NOT NULL comes first, then the constraints of the base domain, then the domain's own by name.
 - Expressions that are bound outside `checking_domains` have no tests.  They are only shown, or give the text of a literal.
 
-Not here: the values that a write stores, which `writes.target_table.RowRules` tests for each row.
+Not here: the values that a write stores, which `writes.target_table.RowConstraints` tests for each row.
 """
 
 from collections.abc import Iterator

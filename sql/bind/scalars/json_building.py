@@ -16,7 +16,7 @@ from typing import Any
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.binder import Binder
-from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, is_unknown, refuse_equality, with_blanks
+from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, is_unknown, require_equality, with_blanks
 from dsdb.sql.bind.scalars.database_order import sorted_value
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
@@ -197,7 +197,7 @@ def distinct_aggregate(
         raise FeatureNotSupportedError(f"this form of {name}(DISTINCT ...) is not supported", hint="Use a sub-query with SELECT DISTINCT.")
     is_descending, nulls_first = [bool(items and items[0].args.get(word)) for word in ("desc", "nulls_first")]
     direction = ("DESC" if is_descending else "ASC") + (OTHER_NULLS if is_descending != nulls_first else "")
-    value = refuse_equality(binder.bind(arguments[0]))
+    value = require_equality(binder.bind(arguments[0]))
     value = sorted_value(coerce(value, TEXT) if is_unknown(value) else value)
     return make_call(name, [*pieces, value, _text(direction)], None)
 

@@ -15,10 +15,10 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.scalars.arrays import as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import as_decided, cast, coerce, is_unknown, to_domain, with_blanks
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, to_domain, with_blanks, with_inferred_type
 from dsdb.sql.bind.scalars.json_building import aggregate_pieces, joined, key_of, or_null, piece_of
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.routines.arguments import standing_for
+from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
@@ -165,7 +165,7 @@ def _bind_parsed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> S
         return document_of(value, JSON, position_of(node))
     if value.type == JSONB or _as_text(value) is None:
         raise DatatypeMismatchError("cannot use non-string types with WITH UNIQUE KEYS clause", position=position_of(node))
-    return make_call("JSON_UNIQUE", [document_of(as_decided(value), JSON, position_of(node))], position_of(node))
+    return make_call("JSON_UNIQUE", [document_of(with_inferred_type(value), JSON, position_of(node))], position_of(node))
 
 
 def _bind_scalar(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
@@ -250,7 +250,7 @@ def standard_aggregate(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Bi
         keys, value, name = [member.this], binder.bind(member.expression), "object_agg"
         name += "_unique" * (node.args.get("unique") == WITH_UNIQUE_KEYS) + "_strict" * (node.args.get("nulls") == ABSENT_ON_NULL)
     name = f"{'jsonb' if _is_binary(node, [value], binder) else 'json'}_{name}"
-    given = [*keys, standing_for(value)]
+    given = [*keys, as_parsed(value)]
     return name, gathered_pieces(name, given, binder) if name in GATHERING_AGGREGATES else aggregate_pieces(name, given, binder, None)
 
 

@@ -20,7 +20,7 @@ from dsdb.sql.bind.scalars.domains import rules_for
 from dsdb.sql.bind.scalars.json_building import joined, or_null, piece_of
 from dsdb.sql.bind.scalars.json_constructors import check_arguments, document_of, returned_type
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.session_formats import is_formatted, present_formats
+from dsdb.sql.bind.scalars.session_formats import current_formats, is_formatted
 from dsdb.sql.bind.scalars.set_functions import Columns, unpacked_texts
 from dsdb.sql.bind.scalars.special_syntax import cast_to
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
@@ -107,7 +107,7 @@ class _Call:
         return Fallback("DEFAULT", len(self._given) - 1, is_json), null if is_json else value
 
     def _default(self, node: exp.Expr) -> Scalar:
-        binder = Binder(self._binder.scope, self._binder.context.within("a DEFAULT of SQL/JSON"))
+        binder = self._binder.within("a DEFAULT of SQL/JSON")
         value = binder.bind(node)
         if has_node(value, ColumnRef, SubQuery):
             raise DatatypeMismatchError("DEFAULT expression must not contain column references or sub-queries", position=position_of(node))
@@ -136,7 +136,7 @@ class _Call:
 
     def made(self, name: str, level: Level, *, is_silent: bool = True) -> Scalar:
         """Make the call of JSON_FOUND or JSON_ROWS."""
-        formats = present_formats() if self._needs_formats() else DEFAULT_FORMATS
+        formats = current_formats() if self._needs_formats() else DEFAULT_FORMATS
         plan = constant(Plan(level, tuple(self._variables), formats, is_silent).encoded(), TEXT)
         parts = [part for each in self._given for part in (constant(",", TEXT), each)][1:]
         given = joined([constant("[", TEXT), *parts, constant("]", TEXT)]) if parts else constant("[]", TEXT)

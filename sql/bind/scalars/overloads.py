@@ -16,22 +16,22 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.bind.literal_parameters import of_literals
+from dsdb.sql.bind.literal_parameters import fold_literals
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
     coerce,
     coerce_exactly,
     common_type,
-    in_order_of,
+    in_collation,
     is_text_list,
     is_unknown,
-    refuse_equality,
-    refuse_order,
+    require_equality,
+    require_order,
     unify,
     without_fixed_length,
     without_relabelling,
 )
-from dsdb.sql.bind.scalars.collations import common_collation, has_collation, present_locale
+from dsdb.sql.bind.scalars.collations import common_collation, current_locale, has_collation
 from dsdb.sql.bind.scalars.database_order import database_order, in_database_order
 from dsdb.sql.bind.scalars.meant_types import as_meant
 from dsdb.sql.bind.scalars.row_values import has_json
@@ -103,9 +103,9 @@ def fit_arguments(overload: Overload, arguments: Sequence[Scalar]) -> tuple[list
         if overload.name in ("min", "max") and common.is_row:
             raise UndefinedFunctionError(f"function {overload.name}({common}) does not exist", hint="Use ORDER BY with LIMIT 1.")
         if overload.name in _SORTING:
-            refuse_order(nodes[0])
+            require_order(nodes[0])
         elif overload.name == "nullif":
-            refuse_equality(nodes[0])
+            require_equality(nodes[0])
         for index, node in zip(shared, nodes):
             fitted[index] = node
     for index, node in enumerate(fitted):
@@ -141,7 +141,7 @@ def _fit_items(overload: Overload, arguments: list[Scalar]) -> tuple[list[Scalar
     if overload.name == "array_sort" and has_json(common):
         raise FeatureNotSupportedError(f"could not identify a comparison function for type {common}")
     if overload.name in _SORTING_ITEMS:
-        refuse_order(arguments[0])
+        require_order(arguments[0])
     wanted = {"any": common, "anyarray": array_of(common)}
     fitted = [coerce_exactly(node, wanted[code] if code in wanted else SqlType(TYPE_CODES[code])) for node, code in zip(arguments, codes)]
     return fitted, common
@@ -209,11 +209,11 @@ def make_call(name: str, arguments: Sequence[Scalar], position: int | None) -> S
             return make_call(IN_ASCII[name], arguments, position)
         return make_call(IN_LOCALE[name], [*arguments, constant(cases, TEXT)], position)
     fitted, common = fit_arguments(overload, arguments)
-    if (ilike := ilike_in_collation(overload, fitted, collation)) is not None:
+    if (ilike := _ilike_in_collation(overload, fitted, collation)) is not None:
         return ilike.at(position)
-    fitted = with_letters_of(overload, fitted, collation)
+    fitted = _with_character_classes(overload, fitted, collation)
     if is_collated and common is not None:
-        fitted = in_order_of(collation, fitted)
+        fitted = in_collation(collation, fitted)
     if name in _ORDERING and common is not None and named(collation) is None and (order := database_order()) is not None:
         fitted, common, collation = in_database_order(fitted, arguments), with_default_order(common, order), order
     zone = session_zone()
@@ -231,7 +231,7 @@ def make_call(name: str, arguments: Sequence[Scalar], position: int | None) -> S
 
 def _letter_cases(collation: Collation | None) -> str:
     """Return how a collation changes the case of letters, as `Locale.cases` has it."""
-    locale = present_locale()
+    locale = current_locale()
     if collation is None or collation.is_default:
         return "" if locale is None else locale.cases
     if order_of(collation) is not None:
@@ -247,7 +247,7 @@ def fold_time(node: Scalar) -> Scalar:
         return node
     evaluate = node.overload.evaluate
     assert evaluate is not None, node
-    if (computed := of_literals(arguments, node.type, evaluate)) is not None or not all(map(is_constant, arguments)):
+    if (computed := fold_literals(arguments, node.type, evaluate)) is not None or not all(map(is_constant, arguments)):
         return computed or node
     values = [constant_of(argument) for argument in arguments]
     try:
@@ -299,14 +299,14 @@ def canonical_value(node: Scalar) -> Scalar | None:
 def _locale_of(collation: Collation | None) -> str:
     """Return the locale whose letters a collation has, as `Locale.cases` has it."""
     if collation is None or collation.is_default:
-        locale = present_locale()
+        locale = current_locale()
         return "" if locale is None else locale.cases
     if collation.locale == CODE_POINTS:
         return "" if collation.name == "C.utf8" else CODE_POINTS
     return collation.locale if not collation.name or is_of_icu(collation.name) or is_turkic(collation.locale) else ""
 
 
-def ilike_in_collation(overload: Overload, arguments: list[Scalar], collation: Collation | None) -> Scalar | None:
+def _ilike_in_collation(overload: Overload, arguments: list[Scalar], collation: Collation | None) -> Scalar | None:
     """Bind a call with fitted arguments if it is ILIKE, or the LIKE of CITEXT, and its collation has letters of its own."""
     name = overload.name
     if not (name.startswith("~~*") or (name == "~~" and overload.arguments[0] == "citext")) or not (locale := _locale_of(collation)):
@@ -319,7 +319,7 @@ def ilike_in_collation(overload: Overload, arguments: list[Scalar], collation: C
     return call_by_key(key, [text, pattern, constant(locale, TEXT)], BOOL, nullable=is_array or any(map(nullable_of, arguments)))
 
 
-def with_letters_of(overload: Overload, arguments: list[Scalar], collation: Collation | None) -> list[Scalar]:
+def _with_character_classes(overload: Overload, arguments: list[Scalar], collation: Collation | None) -> list[Scalar]:
     """Return the fitted arguments of any call, where a regular expression names the letters of its collation."""
     if len(arguments) < 2 or not takes_pattern(overload.name):
         return arguments

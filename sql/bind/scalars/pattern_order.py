@@ -23,7 +23,7 @@ def compare_code_points(symbol: str, left: Scalar, right: Scalar, position: int 
     return compare(PATTERN_COMPARISONS[symbol], left, right, position)
 
 
-def in_asked_order(element: exp.Expr, value: Scalar) -> Scalar:
+def in_using_order(element: exp.Expr, value: Scalar) -> Scalar:
     """Give a bound value the order that USING names in its parsed element of ORDER BY, if any.  Raises UndefinedFunctionError."""
     if not (symbol := element.args.get("using")):
         return value

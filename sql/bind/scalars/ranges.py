@@ -16,7 +16,7 @@ from dsdb.sql.types.builtin.ranges import family_of
 from dsdb.sql.types.sql_type import TEXT, SqlType, array_of
 
 
-def constructed(target: SqlType, arguments: Sequence[Scalar]) -> Scalar | None:
+def range_constructor(target: SqlType, arguments: Sequence[Scalar]) -> Scalar | None:
     """Call the constructor of a range or multirange type with bound arguments; None if it does not take them.  Raises SqlErrors."""
     family = family_of(target)
     if target.definition.is_multirange:

@@ -13,7 +13,7 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, wit
 from dsdb.sql.bind.scalars.collations import collation_of
 from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.session_formats import present_formats
+from dsdb.sql.bind.scalars.session_formats import current_formats
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError, UndefinedFunctionError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
@@ -68,7 +68,7 @@ def _bind_zone(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Sca
     bound = list(map(binder.bind, arguments))
     if len(bound) == 1:
         note_since(4)
-        bound.insert(0, constant(f":{present_formats().zone_name}", TEXT))
+        bound.insert(0, constant(f":{current_formats().zone_name}", TEXT))
     return make_call("timezone", bound, position_of(node))
 
 
@@ -153,7 +153,7 @@ def _seconds(time: Scalar) -> Scalar:
     return make_call("date_part", [constant("epoch", TEXT), time], None)
 
 
-DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
+REWRITTEN_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "age": _bind_age,
     "timeofday": _bind_time_of_day,
     **dict.fromkeys(DRAWN, _bind_random),

@@ -68,13 +68,13 @@ def field_of(row: Scalar, place: int) -> Scalar:
     if (
         items is not None
         and items[place].type == type_
-        and ((isinstance(row, Call) and row.has_free_items) or all(map(_can_be_left_out, items)))
+        and ((isinstance(row, Call) and row.has_free_items) or all(map(_is_droppable, items)))
     ):
         return items[place]
     return call_by_key("ROW_FIELD(each,int4)", [row, constant(place, INT)], type_, nullable=True)
 
 
-def _can_be_left_out(item: Scalar) -> bool:
+def _is_droppable(item: Scalar) -> bool:
     """Tell whether nothing but its value depends on an item.  An aggregate, for one, decides on the number of rows."""
     return isinstance(item, Constant | ColumnRef | Parameter)
 
@@ -106,7 +106,7 @@ def _are_alike(one: SqlType, other: SqlType) -> bool:
     return one.is_unknown or other.is_unknown or one.name is other.name or (one.is_integer and other.is_integer)
 
 
-def with_open_fields(row: Scalar) -> SqlType:
+def with_unknown_fields(row: Scalar) -> SqlType:
     """Return the type of a bound node, with UNKNOWN for each field of a written row whose item has no type yet."""
     type_, items = row.type, items_of_row(row)
     return type_ if items is None or type_.fields is None or type_.row_type_id else row_of(type_.fields.names, map(type_of, items))
@@ -114,7 +114,7 @@ def with_open_fields(row: Scalar) -> SqlType:
 
 def check_comparable(left: Scalar, right: Scalar, position: int | None) -> None:
     """Check that two bound rows have fields of the same types.  Raises DatatypeMismatchError."""
-    _check_fields(with_open_fields(left).fields, with_open_fields(right).fields, position)
+    _check_fields(with_unknown_fields(left).fields, with_unknown_fields(right).fields, position)
 
 
 def _check_fields(ours: RowFields | None, theirs: RowFields | None, position: int | None) -> None:

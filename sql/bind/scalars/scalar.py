@@ -14,11 +14,11 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars import calls, conditions, leaves, operators, records, special_syntax
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, Scope
 from dsdb.sql.bind.scalars.coerce import coerce
-from dsdb.sql.bind.scalars.routines import operators as user_operators
+from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.sql_type import SqlType
 
-RULE_FILES = (leaves, operators, conditions, special_syntax, calls, records, user_operators)
+RULE_FILES = (leaves, operators, conditions, special_syntax, calls, records)
 """Importing these modules registers their rules."""
 
 
@@ -29,5 +29,5 @@ def bind_scalar(expr: exp.Expr, scope: Scope, context: BindContext, *, expected:
 
     Raises: SqlError.
     """
-    bound = Binder(scope, context).bind(expr)
+    bound = Binder(scope, context, bind_user_operator).bind(expr)
     return bound if expected is None else coerce(bound, expected)

@@ -34,7 +34,7 @@ from dsdb.storage.arrays import map_items
 from dsdb.storage.datum import Datum
 
 _formats: ContextVar[Formats] = ContextVar("session formats", default=DEFAULT_FORMATS)
-present_formats = _formats.get
+current_formats = _formats.get
 enter_formats, leave_formats = _formats.set, _formats.reset
 """Do as `in_formats`, for a caller that runs for each statement.  The second takes the result of the first."""
 
@@ -103,7 +103,7 @@ def is_formatted(type_: SqlType) -> bool:
 
 
 def _formatted_cast(source: SqlType, target: SqlType) -> Callable[[Any], Any] | None:
-    """Return the function of an assignment cast that depends on the present formats; None for others, and for `_way_through_zone`."""
+    """Return the function of an assignment cast that depends on the present formats; None for others, and for `_zone_step`."""
     formats = _formats.get()
     if formats == DEFAULT_FORMATS or source == target:
         return None
@@ -128,7 +128,7 @@ def cast_in_formats(node: Scalar, target: SqlType, cast: Callable[[Scalar, SqlTy
     items = (source.element or source, target.element or target)
     wide = target if not items[1].is_text else array_of(TEXT) if target.is_array else TEXT
     function = _formatted_cast(source, wide)
-    has_own_call = formats.dates == DEFAULT_FORMATS.dates and any(item.is_text for item in items) and _way_through_zone(source, target)
+    has_own_call = formats.dates == DEFAULT_FORMATS.dates and any(item.is_text for item in items) and _zone_step(source, target)
     if function is None or has_own_call:
         return None if formats.zone.is_utc else _cast_in_zone(node, target, formats.zone, cast)
     if is_constant(node):
@@ -171,7 +171,7 @@ def assignment_function(source: SqlType, target: SqlType) -> Callable[[Any], Any
     if (formatted := _formatted_cast(source, target)) is not None:
         return formatted
     zone = session_zone()
-    way = None if zone is None else _way_through_zone(source, target)
+    way = None if zone is None else _zone_step(source, target)
     if zone is None or way is None:
         return cast_function(source, target, explicit=False)
     before, after = way
@@ -182,7 +182,7 @@ def assignment_function(source: SqlType, target: SqlType) -> Callable[[Any], Any
 define_formatted("IN_FORMATS", lambda source, target: assignment_function(source, target) or (lambda value: value))
 
 
-def _way_through_zone(source: SqlType, target: SqlType) -> tuple[SqlType, SqlType] | None:
+def _zone_step(source: SqlType, target: SqlType) -> tuple[SqlType, SqlType] | None:
     """Return the types before and after the step of a cast that needs the time zone; None if it has no such step.
 
     date[] ─▶ timestamp[] ═▶ timestamptz[] ─▶ timestamptz(3)[]          timestamptz[] ═▶ text[] ─▶ text
@@ -209,7 +209,7 @@ def _zone_cast(before: SqlType, after: SqlType, zone: TimeZone) -> Callable[[Any
 
 def _cast_in_zone(node: Scalar, target: SqlType, zone: TimeZone, cast: Callable[[Scalar, SqlType], Scalar]) -> Scalar | None:
     """Cast a node to or from TIMESTAMPTZ or its array; None for a cast that does not depend on the zone.  cast: the cast without a zone."""
-    way = _way_through_zone(node.type, target)
+    way = _zone_step(node.type, target)
     if way is None:
         return None
     before, after = way

@@ -6,7 +6,7 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import with_information_check
-from dsdb.sql.bind.scalars.clock_words import FORMAT_OF_CLOCK_WORDS, by_clock
+from dsdb.sql.bind.scalars.clock_words import FORMAT_OF_CLOCK_WORDS, clock_reading
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
 from dsdb.sql.bind.scalars.collations import collation_of_type
 from dsdb.sql.bind.scalars.conditions import compare
@@ -67,7 +67,7 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if (domain := information_domain(node.args["to"])) is not None and domain.constraint:
         return with_information_check(cast_to(binder.bind(node.this), domain.base), domain)
     target = type_from(node.args["to"], binder.context.find_type)
-    if target.element is not None and _is_written_out(node.this):
+    if target.element is not None and _is_array_constructor(node.this):
         return cast_to(_array_as(node.this, target.element.base, binder), target)
     operand = binder.bind(node.this)
     if target == REGCONFIG:
@@ -83,22 +83,22 @@ def with_clock(operand: Scalar, target: SqlType, binder: Binder) -> Scalar:
     has_times = any((each.subtype or each).definition.entry.category == "D" for each in types_within(target))
     if not has_times or names is None or names.catalog.format < FORMAT_OF_CLOCK_WORDS:
         return operand
-    return by_clock(coerce(operand, TEXT), without_domains(target).plain)
+    return clock_reading(coerce(operand, TEXT), without_domains(target).plain)
 
 
-def _is_written_out(node: exp.Expr) -> bool:
+def _is_array_constructor(node: exp.Expr) -> bool:
     items = node.unnest()
     return isinstance(items, exp.Array) and bool(items.expressions) and not isinstance(items.expressions[0], exp.Query | exp.Values)
 
 
 def _array_as(node: exp.Expr, element: SqlType, binder: Binder) -> Scalar:
     """Bind ARRAY[…] in a cast.  Each item is cast by itself, as in ARRAY[1.5, '-infinity']::real[], so they need no common type."""
-    items = [_array_as(item, element, binder) if _is_written_out(item) else binder.bind(item) for item in node.unnest().expressions]
+    items = [_array_as(item, element, binder) if _is_array_constructor(item) else binder.bind(item) for item in node.unnest().expressions]
     wanted = array_of(element) if any(item.type.is_array for item in items) else element
     return array_of_items(items, position_of(node), lambda item: cast_to(item, wanted))
 
 
-def _read_uncut(text: Scalar, target: SqlType) -> Scalar:
+def _cast_without_truncation(text: Scalar, target: SqlType) -> Scalar:
     """Read a domain's base type, or an array of it.  Unlike a cast, this does not cut a text that is too long."""
     return coerce(text if is_unknown(text) else cast_to(text, target.plain), target, CastContext.ASSIGNMENT)
 
@@ -109,7 +109,7 @@ def cast_to(operand: Scalar, target: SqlType) -> Scalar:
     is_open_parameter = is_unknown(operand) and isinstance(operand, Parameter) and not is_literal(operand)
     if target.base != target:
         is_read_by_domain = is_open_parameter or (target.domain is None and (source.is_text or source.is_unknown))
-        return to_domain(operand, target, _read_uncut if is_read_by_domain else cast_to)
+        return to_domain(operand, target, _cast_without_truncation if is_read_by_domain else cast_to)
     if is_open_parameter:
         item = target.element or target
         if item.length is None or not (item.is_text or item.is_bits):

@@ -26,8 +26,9 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.routines.calls import resolve_call
+from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.stored.reading import with_present_types
+from dsdb.sql.bind.stored.reading import with_current_types
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
@@ -110,7 +111,7 @@ BoundStatement: TypeAlias = (
 def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> BoundStatement:
     """Bind a statement.  Raises SqlErrors about it."""
     tree = statement.tree
-    check_named_objects(tree, binder)
+    _check_named_objects(tree, binder)
     match tree:
         case exp.Expr():
             with binder.formats():
@@ -129,7 +130,9 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
         case PrepareStatement():
             count = max(tree.statement.parameters, len(tree.types))
             declared = [UNKNOWN if node is None else binder.type_named(node) for node in tree.types]
-            inner = StatementBinder(binder.catalog, binder.session, declared + [UNKNOWN] * (count - len(declared)), count)
+            inner = StatementBinder(
+                binder.catalog, binder.session, binder.compile_call, declared + [UNKNOWN] * (count - len(declared)), count
+            )
             return Prepare(tree.name, describe_general(msgspec.structs.replace(tree.statement, parameters=count), inner))
         case ExecuteStatement():
             # The executor replaces the call of a known one.
@@ -140,7 +143,7 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
 
 
 def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> WholeQuery:
-    if (present := with_present_types(tree, binder.names)) is not tree:
+    if (present := with_current_types(tree, binder.names)) is not tree:
         statement, tree = msgspec.structs.replace(statement, tree=present), present
     if writes_in(tree):
         if statement.as_of is not None:
@@ -202,7 +205,7 @@ def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: Statement
 def bind_procedure_call(statement: CallStatement, binder: StatementBinder) -> ProcedureCall:
     """Find the procedure of a CALL, and bind its arguments.  Raises SqlErrors."""
     with binder.formats():
-        scalars = Binder(QueryScope((), ()), binder.context.within("CALL arguments"))
+        scalars = Binder(QueryScope((), ()), binder.context.within("CALL arguments"), bind_user_operator)
         call, arguments = resolve_call(statement.query.expressions[0], scalars, is_procedure=True)
     outputs = [(argument.name, type_) for argument, type_ in zip(call.routine.arguments, call.types) if argument.is_output]
     columns = [ResultColumn(name or f"column{number}", type_) for number, (name, type_) in enumerate(outputs, start=1)]
@@ -215,7 +218,7 @@ def bind_procedure_call(statement: CallStatement, binder: StatementBinder) -> Pr
 _Names = Sequence[Sequence[str]]
 
 
-def check_named_objects(tree: object, binder: StatementBinder) -> None:
+def _check_named_objects(tree: object, binder: StatementBinder) -> None:
     """Check the objects that a statement names, as far as they exist.  Raises InsufficientPrivilegeError.
 
     `dsdb.sql.ddl.core.checks` checks only what a statement has changed.  That alone would let other users run statements that change

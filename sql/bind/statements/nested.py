@@ -28,7 +28,7 @@ ASSIGNMENTS_MAX = 1_024
 """Size of the cache of `assignment_to`."""
 
 
-class KnownScalar(msgspec.Struct, frozen=True):
+class CachedScalar(msgspec.Struct, frozen=True):
     """The plan with which a statement was evaluated, and all that this depends on: the settings also stand for their session.
 
     compute: None if it is no quick expression; values: returns the plan's parameters (`CachedPlan.values`).
@@ -46,7 +46,7 @@ class NestedStatement(msgspec.Struct, eq=False):
 
     parsed: ParsedStatement
     variables: tuple[VariableName, ...]
-    last_scalar: KnownScalar | None = None
+    last_scalar: CachedScalar | None = None
     """Spares the next evaluation the look-up in the cache of plans, which takes longer than most expressions."""
 
     @property
@@ -90,6 +90,6 @@ def assignment_to(target: SqlType) -> NestedStatement:
 
 
 @lru_cache(maxsize=64)
-def own_statement(text: str) -> NestedStatement:
+def internal_statement(text: str) -> NestedStatement:
     """Return a statement that a built-in function runs.  Its parameters have the numbers that its text gives them."""
     return NestedStatement(parse_general(text)[0], ())

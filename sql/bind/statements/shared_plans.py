@@ -20,15 +20,15 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.literal_parameters import (
+    PLACEHOLDER_MIN,
     SLOT,
-    STAND_IN,
     VALUE,
+    LiteralMismatchError,
     LiteralParameters,
-    Step,
-    UnfitLiteralError,
+    LiteralStep,
+    apply_steps,
     literal_nodes,
     read_literals,
-    take_steps,
 )
 from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.catalog.dependencies import RecordingCatalog
@@ -50,7 +50,7 @@ class SharedPlan(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     dependencies: RecordingCatalog
-    steps: tuple[Step, ...] = ()
+    steps: tuple[LiteralStep, ...] = ()
     literals: Sequence[Datum] = ()
 
 
@@ -64,8 +64,8 @@ def shared_plan(literals: Literals, find: Callable[[object], P | None]) -> P | N
     try:
         known, values = read_literals(literals.texts, needs)
         cached = find((literals.form.key, needs, known))
-        return None if cached is None else msgspec.structs.replace(cached, literals=take_steps(cached.steps, values))
-    except UnfitLiteralError:
+        return None if cached is None else msgspec.structs.replace(cached, literals=apply_steps(cached.steps, values))
+    except LiteralMismatchError:
         return None
 
 
@@ -76,7 +76,7 @@ def make_shared_plan(statement: ParsedStatement, literals: Literals, plan: Plann
     """
     try:
         return _bind_in_passes(statement, literals, plan) if min(literals.form.needs) < VALUE else (None, plan(exact(statement)))
-    except UnfitLiteralError:
+    except LiteralMismatchError:
         return None, plan(exact(statement))
     except SqlError:
         made = plan(exact(statement))
@@ -118,7 +118,7 @@ def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralPara
     for index, node in nodes:
         SLOT.set(node, parameters.slots[index])
         if hides_values:
-            node.set("this", str(STAND_IN + index))
+            node.set("this", str(PLACEHOLDER_MIN + index))
     with closing(parameters):
         made = plan(msgspec.structs.replace(statement, tree=tree))
     for index in _indexed(nodes, made.dependencies.named_tables):

@@ -307,7 +307,7 @@ class ExpressionPrinter:
         if type(node) in _WORDS:
             return Printed(_WORDS[type(node)])
         if isinstance(node, JSON_NODES):
-            return Printed(json_text(node, self))
+            return Printed(_json_text(node, self))
         match node:
             case exp.Column():
                 is_word = is_keyword_value(node) or IS_DOMAIN_VALUE.get(node)
@@ -488,7 +488,7 @@ _JSON_CLAUSES = (
 )
 
 
-def json_text(node: exp.Expr, printer: ExpressionPrinter) -> str:
+def _json_text(node: exp.Expr, printer: ExpressionPrinter) -> str:
     """Print one of JSON_NODES."""
     args = node.args
     match node:

@@ -32,7 +32,7 @@ class UsingPair(NamedTuple):
     keeps_right: bool
 
 
-class Sighting:
+class Annotation:
     """What the binder has made of a node.  All copies of the node share it."""
 
     def __init__(self, type_: SqlType) -> None:
@@ -45,9 +45,9 @@ class Sighting:
         """The columns of a join."""
 
 
-SIGHTING = Fact[Sighting]("sighting")
-"""The sighting of a node that is watched (`operand_types`)."""
-sighting_of = SIGHTING.get
+ANNOTATION = Fact[Annotation]("annotation")
+"""The annotation of a node that is watched (`operand_types`)."""
+annotation_of = ANNOTATION.get
 
 
 class Notes:

@@ -52,7 +52,7 @@ def default_tree(text: str, names: Names) -> exp.Expr:
 
 
 def body_statements(body: str, references: Sequence[ViewReference] | None) -> list[ParsedStatement]:
-    """Parse the body of a routine in SQL.  references: of a standard body, whose trees then need `with_present_types`; else None."""
+    """Parse the body of a routine in SQL.  references: of a standard body, whose trees then need `with_current_types`; else None."""
     if references is None:
         return parse_body(body)
     statements, left = parse_general(with_stored_escapes(body), is_stored=True), iter(references)
@@ -66,7 +66,7 @@ def body_statements(body: str, references: Sequence[ViewReference] | None) -> li
     return statements
 
 
-def with_present_types(tree: exp.Expr, names: Names | None) -> exp.Expr:
+def with_current_types(tree: exp.Expr, names: Names | None) -> exp.Expr:
     """Return a statement of a standard body with types in the place of their ids; any other tree as it is."""
     if not HAS_IDS.is_on(tree):
         return tree

@@ -14,15 +14,15 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, check_aliases
 from dsdb.sql.bind.queries.select import bind_outputs
-from dsdb.sql.bind.queries.state import Clause, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.rewritten_calls import MERGE_ACTION
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
-from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
+from dsdb.sql.bind.writes.bound_write import Action, Check, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
 from dsdb.sql.bind.writes.replica_identity import check_replica_identity
-from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer, check_default
+from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_writer, check_default
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -61,7 +61,7 @@ class WriteBinder:
         self.binder = binder
         self.relation = WrittenRelation(state, table, verb, node.key)
         self.table = with_domain_defaults(self.relation.table, binder.catalog)
-        self.target = Target(self.relation.table, state.database, schema=schema_name(state.catalog, self.table))
+        self.target = WriteTarget(self.relation.table, state.database, schema=schema_name(state.catalog, self.table))
         self.writer = bind_writer(self.target, binder)
         self.scalars: list[Scalar] = []
         self.outputs: list[tuple[RelationColumn, Scalar]] = []
@@ -81,7 +81,7 @@ class WriteBinder:
         returning = self._node.args.get("returning")
         if returning is None:
             return
-        refuse_clauses(returning, "expressions", *ROW_VERSIONS)
+        allow_clauses(returning, "expressions", *ROW_VERSIONS)
         versions = RowVersions(self.state, self.relation, returning) if may_use_versions(returning) else None
         self.outputs = bind_outputs(self.state, returning.expressions, versions.scope(scope) if versions else scope, Clause.RETURNING)
         if versions is not None:
@@ -101,16 +101,16 @@ class WriteBinder:
             return constant(None, column.type)
         return self.binder.bind_stored(column.default, Use.DEFAULT, self.table, _NO_COLUMNS, column)
 
-    def numbered(self, position: int, rows: frozenset[int] | None = None) -> Numbered:
+    def numbered(self, position: int, rows: frozenset[int] | None = None) -> SequenceDefault:
         """Return the DEFAULT of a column that has a sequence.  Raises InsufficientPrivilegeError."""
         column = self.table.columns[position]
         sequence = None if column.identity is None else self.state.catalog.sequence_by_id(column.identity.sequence_id)
         assert sequence is not None, column
         check_default(self.binder, column)
         # Nobody sees the order of row ids, so each node takes many at once.
-        return Numbered(position, msgspec.structs.replace(sequence, is_cache_asked=True) if column.hidden else sequence, rows)
+        return SequenceDefault(position, msgspec.structs.replace(sequence, is_cache_asked=True) if column.hidden else sequence, rows)
 
-    def insertion(self, given: dict[int, Scalar], numbered: Sequence[Numbered] = ()) -> Action:
+    def insertion(self, given: dict[int, Scalar], numbered: Sequence[SequenceDefault] = ()) -> Action:
         """Return the action that inserts rows with bound values at some positions, and defaults at the others."""
         columns = self.table.columns
         absent = [self.numbered(at) for at, column in enumerate(columns) if column.identity is not None and at not in given]
@@ -123,7 +123,7 @@ class WriteBinder:
         """Bind SET, and check the right to change its columns."""
         pairs = assignments(nodes, self.relation, lambda row: self.state.scalar(row, scope, Clause.UPDATE))
         values: dict[int, int] = {}
-        numbered: list[Numbered] = []
+        numbered: list[SequenceDefault] = []
         for position, node in pairs:
             column = self.table.columns[position]
             if not is_default(node):
@@ -170,7 +170,7 @@ class WriteBinder:
             command=command,
             target=self.target,
             writer=self.writer,
-            rules=RowRules(self.target, self.binder, {position for action in actions for position in action.assigned}),
+            rules=RowConstraints(self.target, self.binder, {position for action in actions for position in action.assigned}),
             names=names,
             actions=tuple(actions),
             is_returning=bool(self._node.args.get("returning")),

@@ -25,12 +25,12 @@ from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName, array_of
 
-Step: TypeAlias = str | exp.Expr
+PathStep: TypeAlias = str | exp.Expr
 """The name of a field, or a subscript."""
 
 
 def assigned(bound: Scalar, node: exp.Expr | None, column: ColumnDescriptor) -> Scalar:
-    """Cast a bound value to the type of the column that gets it.  `RowRules` checks its domains.
+    """Cast a bound value to the type of the column that gets it.  `RowConstraints` checks its domains.
 
     node: the value as parsed.  Raises DatatypeMismatchError.
     """
@@ -100,7 +100,7 @@ def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation, bind: Callab
     return list(zip(target.positions([column for column, _ in pairs]), [value for _, value in pairs]))
 
 
-def assign_part(old: exp.Expr, column: RelationColumn, steps: Sequence[Step], value: exp.Expr) -> exp.Expr:
+def assign_part(old: exp.Expr, column: RelationColumn, steps: Sequence[PathStep], value: exp.Expr) -> exp.Expr:
     """Return the expression for a column of which a part gets a value.  Raises SqlErrors."""
     if is_default(value):
         part = "a subfield" if isinstance(steps[-1], str) else "an array element"
@@ -134,9 +134,9 @@ def _columns_of(row: exp.Expr, count: int) -> list[exp.Expr]:
 # ---- Fields, items and members ----
 
 
-def split_target(node: exp.Expr) -> tuple[exp.Expr, list[Step]]:
+def split_target(node: exp.Expr) -> tuple[exp.Expr, list[PathStep]]:
     """Return the column of a target such as `a[1].f`, and the steps to its part.  Raises SqlSyntaxError."""
-    steps: list[Step] = []
+    steps: list[PathStep] = []
     while isinstance(node, exp.Dot) or (isinstance(node, exp.Bracket) and len(node.expressions) == 1):
         steps.insert(0, node.expression.name if isinstance(node, exp.Dot) else node.expressions[0])
         node = node.this
@@ -147,7 +147,7 @@ def split_target(node: exp.Expr) -> tuple[exp.Expr, list[Step]]:
     return node, steps
 
 
-def with_part(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], value: exp.Expr) -> exp.Expr:
+def with_part(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[PathStep], value: exp.Expr) -> exp.Expr:
     """Return the call that replaces a part of a value.  name: of its column or field.  Raises SqlErrors.
 
         SET c.f = 1, c.g.h = 2       ─▶  WITH_FIELD(WITH_FIELD(c, 1, 'f'), 2, 'g', 'h')
@@ -176,7 +176,7 @@ def with_part(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], v
     return _with_items(old, name, type_.element, steps, value)
 
 
-def _with_items(old: exp.Expr, name: str, element: SqlType, steps: Sequence[Step], value: exp.Expr) -> exp.Expr:
+def _with_items(old: exp.Expr, name: str, element: SqlType, steps: Sequence[PathStep], value: exp.Expr) -> exp.Expr:
     subscripts = [step for step in takewhile(lambda step: not isinstance(step, str), steps) if not isinstance(step, str)]
     rest = steps[len(subscripts) :]
     check_dimensions(len(subscripts))
@@ -193,7 +193,7 @@ def _as_int(subscript: exp.Expr) -> exp.Expr:
     return exp.Cast(this=subscript, to=parse_type("int"))
 
 
-def _with_field(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], value: exp.Expr) -> exp.Expr:
+def _with_field(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[PathStep], value: exp.Expr) -> exp.Expr:
     path = [str(step) for step in takewhile(lambda step: isinstance(step, str), steps)]
     rest, position = steps[len(path) :], position_of(value)
     part = copy_of(old) if rest else exp.Null()

@@ -23,7 +23,7 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
-from dsdb.sql.bind.writes.target_table import RowRules, Target
+from dsdb.sql.bind.writes.target_table import RowConstraints, WriteTarget
 from dsdb.sql.bind.writes.triggers import BoundTriggers
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT
@@ -44,7 +44,7 @@ class Check(NamedTuple):
     error: Callable[[], SqlError]
 
 
-class Numbered(NamedTuple):
+class SequenceDefault(NamedTuple):
     """A column that takes the next value of a sequence.  rows: the numbers of the rows of VALUES that do; None: all rows."""
 
     position: int
@@ -63,7 +63,7 @@ class Action(msgspec.Struct, frozen=True, kw_only=True):
     condition: int | None = None
     positions: tuple[int, ...] = ()
     values: tuple[int, ...] = ()
-    numbered: tuple[Numbered, ...] = ()
+    numbered: tuple[SequenceDefault, ...] = ()
     old_checks: tuple[Check, ...] = ()
     new_checks: tuple[Check, ...] = ()
     view_checks: tuple[Check, ...] = ()
@@ -90,9 +90,9 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     """What a statement does to a table."""
 
     command: str
-    target: Target
+    target: WriteTarget
     writer: TableWriter
-    rules: RowRules
+    rules: RowConstraints
     names: tuple[str, ...]
     """The engine names of all columns of the table."""
     actions: tuple[Action, ...]

@@ -16,7 +16,7 @@ from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.computed_values import computed_parameter
 from dsdb.sql.bind.queries.from_clause import bind_joins, push_down, scope_of
 from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope
-from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
@@ -60,7 +60,7 @@ from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
 def bind_change(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:
     """Bind an UPDATE or DELETE.  Raises SqlErrors."""
     command = UPDATE if isinstance(node, exp.Update) else DELETE
-    refuse_clauses(node, "this", "where", "returning", "with_", *(("expressions", "from_") if command == UPDATE else ("using",)))
+    allow_clauses(node, "this", "where", "returning", "with_", *(("expressions", "from_") if command == UPDATE else ("using",)))
     write = WriteBinder(state, binder, node, node.this, "update" if command == UPDATE else "delete from")
     others = [node.args["from_"].this] if node.args.get("from_") else node.args.get("using") or []
     item = bind_joins(state, write.relation.item(), [join for other in others for join in _joins(other)], outer)
@@ -126,7 +126,7 @@ def _source(write: WriteBinder, item: FromItem, conditions: Sequence[Scalar], mo
 
 def bind_merge(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:
     """Bind a MERGE.  Raises SqlErrors."""
-    refuse_clauses(node, "this", "using", "on", "whens", "returning", "with_")
+    allow_clauses(node, "this", "using", "on", "whens", "returning", "with_")
     whens: list[exp.Expr] = node.args["whens"].expressions
     _check_syntax(node, whens)
     write = WriteBinder(state, binder, node, node.this, "merge into")

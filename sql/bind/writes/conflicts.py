@@ -7,7 +7,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
-from dsdb.sql.bind.queries.state import Clause, Environment, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, Environment, allow_clauses
 from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import Conflict
@@ -27,7 +27,7 @@ EXCLUDED = "excluded"
 
 def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Conflict:
     """Bind ON CONFLICT.  Raises SqlErrors."""
-    refuse_clauses(node, "expressions", "action", "conflict_keys", "constraint", "where", "index_predicate")
+    allow_clauses(node, "expressions", "action", "conflict_keys", "constraint", "where", "index_predicate")
     arbiters, relation = _arbiters(write, node), write.relation
     check_arbiters(arbiters)
     checks_inserted_only = CHECKS_INSERTED_ONLY.is_on(node)
@@ -79,7 +79,7 @@ def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
         return tuple(unique)
     wanted, given = _inferred(write, node)
     found = [index for index in unique if not index.is_exclusive and _matches(write, index, wanted, given)]
-    if not found and not write.state.context.is_trial:
+    if not found and not write.state.context.is_validating:
         raise InvalidColumnReferenceError("there is no unique or exclusion constraint matching the ON CONFLICT specification")
     return tuple(found)
 

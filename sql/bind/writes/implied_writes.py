@@ -8,9 +8,9 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.writes.actions import policy_violation
 from dsdb.sql.bind.writes.assignments import assigned
-from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
+from dsdb.sql.bind.writes.bound_write import Action, Check, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
-from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_default, bind_writer
+from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_default, bind_writer
 from dsdb.sql.bind.writes.triggers import BoundTriggers, as_owner, bind_triggers
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -33,7 +33,7 @@ class ImpliedWrite(NamedTuple):
 
 
 def bind_load(
-    target: Target,
+    target: WriteTarget,
     binder: TableBinder,
     positions: Sequence[int],
     *,
@@ -47,7 +47,7 @@ def bind_load(
     """
     columns, names = with_domain_defaults(target.table, binder.catalog).columns, policy_names or list(target.columns)
     given = {at: ResultColumn(names[at], columns[at].type) for at in positions}
-    scalars, numbered = list[Scalar](), list[Numbered]()
+    scalars, numbered = list[Scalar](), list[SequenceDefault]()
     for at, each in enumerate(columns):
         if at in given:
             scalars.append(_value_of(given[at]))
@@ -55,14 +55,14 @@ def bind_load(
             scalars.append(bind_default(target, each, binder) or constant(None, each.type))
         else:
             scalars.append(constant(None, each.type))
-            numbered.append(Numbered(at, binder.sequence(each.identity.sequence_id)))
+            numbered.append(SequenceDefault(at, binder.sequence(each.identity.sequence_id)))
     every, checks = tuple(range(len(columns))), (Check(len(scalars), policy_violation(target.table)),) if policy_names else ()
     action = Action(command=INSERT, positions=every, values=every, numbered=tuple(numbered), new_checks=checks)
     triggers = bind_triggers(target.table, binder, (INSERT,)) if changed is None else None
     return ImpliedWrite(_write(target, binder, names, action, changed, triggers), scalars, list(given.values()))
 
 
-def bind_key_action(target: Target, binder: TableBinder, reference: Reference, *, is_deleted: bool) -> ImpliedWrite:
+def bind_key_action(target: WriteTarget, binder: TableBinder, reference: Reference, *, is_deleted: bool) -> ImpliedWrite:
     """Bind CASCADE, SET NULL or SET DEFAULT, for rows of the parent that were deleted, or else updated.  Raises SqlErrors.
 
     A row of its source is one of the child.  After an update the new key follows it, in the order of the parent's index.
@@ -84,7 +84,7 @@ def bind_key_action(target: Target, binder: TableBinder, reference: Reference, *
     return ImpliedWrite(_write(target, binder, names, action, values, triggers), list(values.values()), given + new_key)
 
 
-def bind_row_change(target: Target, binder: TableBinder, positions: Sequence[int] | None) -> ImpliedWrite:
+def bind_row_change(target: WriteTarget, binder: TableBinder, positions: Sequence[int] | None) -> ImpliedWrite:
     """Bind an UPDATE of the columns at some positions, or with None a DELETE.  Raises SqlErrors.
 
     A row of its source is one of the table, followed by the new values in their own types.
@@ -102,7 +102,7 @@ def _value_of(given: ResultColumn) -> Scalar:
 
 
 def _write(
-    target: Target,
+    target: WriteTarget,
     binder: TableBinder,
     names: Sequence[str],
     action: Action,
@@ -113,7 +113,7 @@ def _write(
         command=action.command,
         target=target,
         writer=bind_writer(target, binder),
-        rules=RowRules(target, binder, changed),
+        rules=RowConstraints(target, binder, changed),
         names=tuple(names),
         actions=(action,),
         is_returning=False,
@@ -127,7 +127,7 @@ def _write(
 # ---- COPY … (UPSERT) ----
 
 
-def upsert_statement(name: TableName, target: Target, positions: Sequence[int]) -> ParsedStatement:
+def upsert_statement(name: TableName, target: WriteTarget, positions: Sequence[int]) -> ParsedStatement:
     """Return an INSERT of the columns at some positions, with two rows in place of the client's.  Raises InvalidColumnReferenceError.
 
         COPY t (id, a) FROM STDIN (UPSERT)  ─▶  INSERT INTO t (id, a) VALUES … ON CONFLICT (id) DO UPDATE SET a = excluded.a
@@ -150,13 +150,13 @@ def upsert_statement(name: TableName, target: Target, positions: Sequence[int]) 
     return ParsedStatement(text=text, tree=tree)
 
 
-def _key_positions(target: Target) -> Sequence[int]:
+def _key_positions(target: WriteTarget) -> Sequence[int]:
     table = target.table
     index = table.primary if table.partition_key is None else table.declared_key or table.primary
     return [table.columns.index(table.column_by_id(part.column_id)) for part in index.columns]
 
 
-def _check_key(target: Target, positions: Sequence[int]) -> None:
+def _check_key(target: WriteTarget, positions: Sequence[int]) -> None:
     table, key = target.table, [target.table.columns[at] for at in _key_positions(target)]
     if not key or any(column.hidden for column in key):
         message = f'cannot upsert into "{table.name}": it has no primary key'

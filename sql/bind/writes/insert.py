@@ -15,7 +15,7 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.queries.long_values import CellColumn, parameter_table, parsed_rows
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
-from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
@@ -38,7 +38,7 @@ from dsdb.sql.parse.values_cells import CELLS, ValuesCells
 from dsdb.sql.types.sql_type import TEXT
 
 
-class _Source(NamedTuple):
+class _InsertSource(NamedTuple):
     """The rows of an INSERT.  positions: in the table, of the columns that it names."""
 
     tree: Query | ValuesList
@@ -48,7 +48,7 @@ class _Source(NamedTuple):
 
 def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:
     """Bind an INSERT.  Raises SqlErrors."""
-    refuse_clauses(node, "this", "expression", "conflict", "returning", "default", "with_")
+    allow_clauses(node, "this", "expression", "conflict", "returning", "default", "with_")
     table, names = (node.this.this, node.this.expressions) if isinstance(node.this, exp.Schema) else (node.this, [])
     write = WriteBinder(state, binder, node, table, "insert into")
     listed, values = ColumnList(write, node, names), node.expression
@@ -152,13 +152,13 @@ def _rows(write: WriteBinder, rows: Sequence[Sequence[Scalar]], positions: Seque
     return ValuesList(tuple(map(tuple, rows)), "inserted", names, types), columns
 
 
-def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _Source:
+def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _InsertSource:
     write, scope = listed.write, QueryScope((), (), None, outer.ctes)
     calls = [node for value in rows[0] for node in outside_queries(value) if isinstance(node, exp.Func)] if len(rows) == 1 else []
     if any(is_set_returning(node) or may_return_set(node, write.state.context) for node in calls):
         return _of_query(listed, exp.Select(expressions=[copy_of(value) for value in listed.merged(rows[0], scope)]), outer)
     if len(rows) == 1:
-        return _Source(_rows(write, [()], ())[0], *listed.of_row(rows[0], scope))
+        return _InsertSource(_rows(write, [()], ())[0], *listed.of_row(rows[0], scope))
     rows = [listed.merged(row, scope) for row in rows]
     for row in rows:
         if len(row) != len(rows[0]):
@@ -175,10 +175,10 @@ def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: En
         if columns[at].identity is not None and (numbers := frozenset(number for number, row in enumerate(rows) if is_default(row[index])))
     ]
     tree, given = _rows(write, bound, positions)
-    return _Source(tree, positions, write.insertion(given, numbered))
+    return _InsertSource(tree, positions, write.insertion(given, numbered))
 
 
-def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _Source:
+def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _InsertSource:
     write, scope = listed.write, QueryScope((), (), None, outer.ctes)
     positions, columns = listed.positions(cells.width), write.table.columns
 
@@ -190,15 +190,15 @@ def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _So
     tree = replace(tree, table=parameter_table(bound.values(), cells))
     defaults = {at: [row for node, rows in each.equal_cells if is_default(node) for row in rows] for at, each in bound.items()}
     numbered = [write.numbered(at, frozenset(rows)) for at, rows in defaults.items() if rows and columns[at].identity is not None]
-    return _Source(tree, positions, write.insertion(given, numbered))
+    return _InsertSource(tree, positions, write.insertion(given, numbered))
 
 
-def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Source:
+def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _InsertSource:
     state = listed.write.state
     bound = state.bind_query(_typed(node, listed), outer)
     positions = listed.positions(len(bound.columns))
     given = {at: assigned(value, None, listed.given(at)) for at, value in zip(positions, bound.values())}
-    return _Source(bound.tree, positions, listed.write.insertion(given))
+    return _InsertSource(bound.tree, positions, listed.write.insertion(given))
 
 
 def _typed(query: exp.Expr, listed: ColumnList) -> exp.Expr:

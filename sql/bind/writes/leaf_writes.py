@@ -8,10 +8,10 @@ Invariants:
 
 import msgspec
 
-from dsdb.sql.bind.writes.bound_write import Action, Numbered, Write
+from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault, Write
 from dsdb.sql.bind.writes.conflicts import check_arbiters
 from dsdb.sql.bind.writes.replica_identity import check_replica_identity
-from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer
+from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_writer
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -22,7 +22,7 @@ _replace = msgspec.structs.replace
 
 def bind_leaf_write(write: Write, tree: PartitionTree, leaf: TableDescriptor, binder: TableBinder) -> Write:
     """Bind the write to a leaf.  Its actions correspond to those of the statement.  Raises SqlErrors."""
-    target, places = Target(leaf, binder.names.database, schema=binder.names.schema_of(leaf)), tree.places(leaf)
+    target, places = WriteTarget(leaf, binder.names.database, schema=binder.names.schema_of(leaf)), tree.places(leaf)
     writer, own = bind_writer(target, binder), {place: at for at, place in enumerate(places)}
 
     def of_leaf(action: Action) -> Action:
@@ -49,7 +49,7 @@ def bind_leaf_write(write: Write, tree: PartitionTree, leaf: TableDescriptor, bi
         write,
         target=target,
         writer=writer,
-        rules=RowRules(target, binder, None if INSERT in {each.command for each in actions} else assigned),
+        rules=RowConstraints(target, binder, None if INSERT in {each.command for each in actions} else assigned),
         names=tuple([write.names[place] for place in places]),
         actions=actions,
         conflict=conflict,
@@ -69,10 +69,10 @@ def _names_above(table: TableDescriptor, names: set[str], tree: PartitionTree) -
     return {index.name for index in parent.indexes if index.parent_index in above}
 
 
-def row_id_of(leaf: TableDescriptor, binder: TableBinder) -> tuple[Numbered, ...]:
+def row_id_of(leaf: TableDescriptor, binder: TableBinder) -> tuple[SequenceDefault, ...]:
     """Return the hidden column that a new row of a leaf needs a number for, if it has one."""
     return tuple(
-        Numbered(at, _replace(binder.sequence(column.identity.sequence_id), is_cache_asked=True))
+        SequenceDefault(at, _replace(binder.sequence(column.identity.sequence_id), is_cache_asked=True))
         for at, column in enumerate(leaf.columns)
         if column.hidden and column.identity is not None
     )

@@ -1,6 +1,6 @@
 """The partition keys that concern a write, compiled over the rows of its table: those below it, and those above it."""
 
-from dsdb.sql.bind.writes.target_table import SHOWN_CHARS_MAX, Rule, TableBinder, Target
+from dsdb.sql.bind.writes.target_table import SHOWN_CHARS_MAX, CompiledExpression, TableBinder, WriteTarget
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import CheckViolationError, concerning
@@ -16,11 +16,11 @@ from dsdb.sql.types.text_format import format_text
 class PartitionKeys:
     """The operands of a tree over the rows of one of its members."""
 
-    def __init__(self, tree: PartitionTree, target: Target, binder: TableBinder) -> None:
+    def __init__(self, tree: PartitionTree, target: WriteTarget, binder: TableBinder) -> None:
         self.tree, self._table = tree, target.table
         texts = [quoted_name(each.text) if each.is_column else each.text for each in tree.operands]
         bound = [binder.bind_stored(text, Use.INDEX_KEY, target.table, target.stored_scope) for text in texts]
-        self.rules = [Rule(each, binder.compile(each, target.columns)) for each in bound]
+        self.rules = [CompiledExpression(each, binder.compile(each, target.columns)) for each in bound]
         self.positions = frozenset([target.columns[name] for name in column_names(bound)])
         """Of the columns that the operands read."""
         self.values = row_maker([rule.compiled for rule in self.rules])
@@ -47,7 +47,7 @@ class PartitionKeys:
         return self.tree.descend(self.values(row, ()), self._table.table_id).table_id == self._table.table_id
 
 
-def bind_partitions(target: Target, binder: TableBinder) -> PartitionKeys | None:
+def bind_partitions(target: WriteTarget, binder: TableBinder) -> PartitionKeys | None:
     """Bind the keys that lead a row of a partitioned table to its leaf; None for another table."""
     tree = partition_tree(target.table, binder.catalog)
     if tree is None:
@@ -62,7 +62,7 @@ def _with_distinct_references(tree: PartitionTree) -> list[TableDescriptor]:
     return list({(leaf.referenced_by, *[key.parent_id for key in leaf.foreign_keys]): leaf for leaf in tree.leaves}.values())
 
 
-def bind_bounds(target: Target, binder: TableBinder) -> PartitionKeys | None:
+def bind_bounds(target: WriteTarget, binder: TableBinder) -> PartitionKeys | None:
     """Bind the keys that decide whether a partition admits a row; None for another table."""
     path = path_to(target.table, binder.catalog)
     return None if path is None else PartitionKeys(path, target, binder)

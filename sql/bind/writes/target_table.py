@@ -3,7 +3,7 @@
     engine names   c1, c2, …   columns of the row, at positions 0 … n−1 in the input of compiled functions
 
 Invariants:
-- A row that has passed `RowRules.checked` satisfies its domains, NOT NULL and CHECK.
+- A row that has passed `RowConstraints.checked` satisfies its domains, NOT NULL and CHECK.
 - Stored expressions are bound when the statement is planned, so an invalid one fails before any row is written.
 """
 
@@ -75,7 +75,7 @@ class TableBinder(DomainBinder, Protocol):
         """Compile a bound expression.  columns: position in the row by engine name."""
 
 
-class Target:
+class WriteTarget:
     """The table that a statement writes.
 
     relation, scope: its columns for the binder; stored_scope: for expressions in descriptors, which may name columns that are being added;
@@ -136,7 +136,7 @@ def find_written(parts: Sequence[str], binder: TableBinder, verb: str) -> TableD
     return table
 
 
-def check_write(binder: TableBinder, target: Target, right: Right, positions: Collection[int] = ()) -> None:
+def check_write(binder: TableBinder, target: WriteTarget, right: Right, positions: Collection[int] = ()) -> None:
     """Check a right on the target, or on its columns at some positions.  Raises InsufficientPrivilegeError."""
     if not binder.access.may(target.table, right):
         binder.access.check(target.table, right, [target.table.columns[position].column_id for position in positions])
@@ -151,14 +151,14 @@ def check_default(binder: TableBinder, column: ColumnDescriptor) -> None:
         binder.access.check_reached(found, Right.USAGE | Right.UPDATE)
 
 
-def bind_writer(target: Target, binder: TableBinder) -> TableWriter:
+def bind_writer(target: WriteTarget, binder: TableBinder) -> TableWriter:
     """Return the writer of the table's rows and index entries."""
     kept = [index for index in target.table.indexes if index.state is not IndexState.ABSENT]
     indexes = [bind_index(index, target, binder) for index in kept if index.expressions or not finds_nearest(index)]
     return TableWriter(target.table, indexes, references_of(target.table, binder.catalog, is_replica=binder.is_replica))
 
 
-def bind_index(index: IndexDescriptor, target: Target, binder: TableBinder) -> IndexEntries:
+def bind_index(index: IndexDescriptor, target: WriteTarget, binder: TableBinder) -> IndexEntries:
     """Compile the expressions of an index of the target."""
     operands: set[int] = set()
 
@@ -197,28 +197,30 @@ def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: boo
     return Relation(alias=table.name, columns=columns, qualifier=qualifier)
 
 
-class Rule(NamedTuple):
+class CompiledExpression(NamedTuple):
     """A stored expression over the columns of a table, bound and compiled."""
 
     bound: Scalar
     compiled: RowFunction
 
 
-class RowRules:
+class RowConstraints:
     """The generated columns, NOT NULL and CHECK constraints of a table, and the constraints of its columns' domains, compiled.
 
     assigned: positions of the columns that get new values, whose domains are checked; None for all.
     """
 
-    def __init__(self, target: Target, binder: TableBinder, assigned: Collection[int] | None = None) -> None:
+    def __init__(self, target: WriteTarget, binder: TableBinder, assigned: Collection[int] | None = None) -> None:
         table, names = target.table, list(target.columns)
 
-        def stored(text: str, use: Use, column: ColumnDescriptor | None = None) -> Rule:
+        def stored(text: str, use: Use, column: ColumnDescriptor | None = None) -> CompiledExpression:
             bound = binder.bind_stored(text, use, table, target.stored_scope, column)
-            return Rule(bound, binder.compile(bound, target.columns))
+            return CompiledExpression(bound, binder.compile(bound, target.columns))
 
         domains = [
-            Rule(with_value(test, column_node(names[at], column.type.base, nullable=True)), binder.compile(test, {TESTED: at}))
+            CompiledExpression(
+                with_value(test, column_node(names[at], column.type.base, nullable=True)), binder.compile(test, {TESTED: at})
+            )
             for at, column in enumerate(table.columns)
             if column.type.has_domain and not column.hidden and (assigned is None or at in assigned or column.generated is not None)
             if (test := bind_test(column.type, binder)) is not None
@@ -283,19 +285,19 @@ def _readable(table: TableDescriptor, binder: TableBinder) -> list[int]:
     )
 
 
-def bind_generated(column: ColumnDescriptor, target: Target, binder: TableBinder) -> RowFunction:
+def bind_generated(column: ColumnDescriptor, target: WriteTarget, binder: TableBinder) -> RowFunction:
     """Compile the expression of a generated column."""
     assert column.generated is not None, "a generated column"
     return binder.compile(binder.bind_stored(column.generated, Use.GENERATED, target.table, target.stored_scope, column), target.columns)
 
 
-def bind_default(target: Target, column: ColumnDescriptor, binder: TableBinder) -> Scalar | None:
+def bind_default(target: WriteTarget, column: ColumnDescriptor, binder: TableBinder) -> Scalar | None:
     """Bind a column's DEFAULT, or that of its domain; None if it has none."""
     column = with_domain_default(column, binder.catalog)
     return None if column.default is None else binder.bind_stored(column.default, Use.DEFAULT, target.table, QueryScope((), ()), column)
 
 
-def compile_default(target: Target, column: ColumnDescriptor, binder: TableBinder) -> RowFunction | None:
+def compile_default(target: WriteTarget, column: ColumnDescriptor, binder: TableBinder) -> RowFunction | None:
     """Compile a column's DEFAULT; None if it has none."""
     bound = bind_default(target, column, binder)
     return None if bound is None else binder.compile(bound, {})

@@ -12,7 +12,7 @@ import msgspec
 
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree, trigger_condition
-from dsdb.sql.bind.writes.target_table import TableBinder, Target
+from dsdb.sql.bind.writes.target_table import TableBinder, WriteTarget
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.code.triggers import BEFORE, NEW, OLD, SEARCH_UPDATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -57,7 +57,7 @@ def bind_triggers(
         if trigger.firing.holds(is_replica=binder.is_replica)
         if (table.partition_key is None if trigger.is_row else not only_rows)
         for command in trigger.commands
-        if command in commands and (command != UPDATE or _is_concerned(trigger, table, updated))
+        if command in commands and (command != UPDATE or _fires_on_update(trigger, table, updated))
     ]
     if not fired:
         return None
@@ -69,7 +69,7 @@ def bind_triggers(
     return BoundTriggers(table, binder.names.schema_of(table), tuple([column.engine_name for column in scope.visible]), tuple(bound))
 
 
-def _is_concerned(trigger: TriggerDescriptor, table: TableDescriptor, updated: set[int]) -> bool:
+def _fires_on_update(trigger: TriggerDescriptor, table: TableDescriptor, updated: set[int]) -> bool:
     """Tell whether an UPDATE of some columns fires a trigger.  The function that sets a TSVECTOR acts only if one of its texts is set."""
     sources = [table.column(name) for name in trigger.arguments[2:]] if trigger.built_in.startswith(SEARCH_UPDATE) else []
     if sources and all(column is not None and column.column_id not in updated for column in sources):
@@ -92,7 +92,7 @@ def as_owner(bound: BoundTriggers) -> BoundTriggers:
 
 def condition_scope(table: TableDescriptor) -> QueryScope:
     """Return the scope of WHEN: the rows OLD and NEW."""
-    columns = Target(table, "").relation.columns
+    columns = WriteTarget(table, "").relation.columns
     relations = [
         Relation(
             alias=row,

@@ -19,9 +19,9 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import base_source, rename_columns, with_hidden
 from dsdb.sql.bind.queries.row_security import guarded
-from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, QueryScope, Relation, RelationColumn, columns_of
+from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PushdownSource, QueryScope, Relation, RelationColumn, columns_of
 from dsdb.sql.bind.queries.select import bind_outputs
-from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, allow_clauses
 from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import reference_of, view_query
@@ -63,7 +63,7 @@ class WrittenRelation:
         """Raises UndefinedTableError, FeatureNotSupportedError, WrongObjectTypeError, ObjectNotInStateError."""
         if type(node) is not exp.Table or isinstance(node.this, exp.Func | exp.Parameter):
             raise FeatureNotSupportedError("only a table can be written to", position=position_of(node))
-        refuse_clauses(node, "this", "db", "catalog", "alias", "only")
+        allow_clauses(node, "this", "db", "catalog", "alias", "only")
         if not node.db and transition_key(node.name) in state.context.given:
             raise FeatureNotSupportedError(f'relation "{node.name}" cannot be the target of a modifying statement')
         self._state, self._verb, self._command, self._position = state, verb, command, position_of(node)
@@ -151,7 +151,7 @@ class WrittenRelation:
         inner = dict(zip(self.source.positions, bound.columns))
         rows = Select(tuple(map(Output, inner, bound.values())), state.derived(bound.tree))
         filterable = [
-            PassedSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions})
+            PushdownSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions})
             for table in bound.filterable
         ]
         tree = state.derived(rows)

@@ -5,7 +5,7 @@ from dsdb.sql.catalog.code.named_types import id_of_type, with_each_type
 from dsdb.sql.catalog.descriptors import TableDescriptor
 
 
-def with_present_types(table: TableDescriptor, catalog: Catalog) -> TableDescriptor:
+def with_current_types(table: TableDescriptor, catalog: Catalog) -> TableDescriptor:
     """Return a table whose columns and index keys have the versions of their types that a catalogue has."""
     types = [*[column.type for column in table.columns], *[part.type for index in table.indexes for part in index.expressions]]
     types += [] if table.partition_key is None else [part.type for part in table.partition_key.expressions]

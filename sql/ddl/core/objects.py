@@ -17,7 +17,7 @@ from typing import Any, ClassVar, Generic, NamedTuple, Protocol, Self, TypeAlias
 import msgspec
 
 from dsdb.sql.bind.context.session import Session, current_database, names_of
-from dsdb.sql.bind.definitions.enum_migration import replace_idle
+from dsdb.sql.bind.definitions.enum_migration import replace_dependent
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.member import Member
@@ -29,7 +29,7 @@ from dsdb.sql.catalog.rights import Access, Owned, kind_of_owned
 from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
-from dsdb.sql.catalog.stored.type_copies import with_present_types
+from dsdb.sql.catalog.stored.type_copies import with_current_types
 from dsdb.sql.errors import (
     DuplicateTableError,
     InsufficientPrivilegeError,
@@ -353,7 +353,7 @@ def renew_types(editor: CatalogEditor, database_id: int) -> None:
     draft = editor.catalog.changed(editor.changes)
     for table in draft.relations(database_id):
         if isinstance(table, TableDescriptor):
-            replace_idle(editor, table, with_present_types(table, draft))
+            replace_dependent(editor, table, with_current_types(table, draft))
 
 
 def visible_column(table: TableDescriptor, name: str) -> ColumnDescriptor:

@@ -17,7 +17,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 import trio
 
-from dsdb.sql.bind.context.effects import must_be_alone
+from dsdb.sql.bind.context.effects import is_refused_in_block
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
@@ -56,7 +56,7 @@ class DdlPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Change the catalogue, or the open transaction's draft of it."""
-        if not execution.is_in_block and execution.catalog.temporary_schema_id is not None and not must_be_alone(self._tag):
+        if not execution.is_in_block and execution.catalog.temporary_schema_id is not None and not is_refused_in_block(self._tag):
             await self._check_is_shared(execution)
         edit = partial(self._edit, execution)
         if execution.is_in_block:

@@ -21,7 +21,7 @@ from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, column_value, is_assignable, is_cast_of_column, is_readable_as
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
 from dsdb.sql.bind.scalars.domains import bind_test
-from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
+from dsdb.sql.bind.writes.target_table import RowConstraints, WriteTarget, bind_writer, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
@@ -179,13 +179,13 @@ def _retype_sequence(column: ColumnDescriptor, new_type: SqlType, alteration: Al
 
 def _check_expressions(alteration: Alteration, name: str) -> None:
     """Bind all expressions of the table once, because they may not fit the new type of a column."""
-    target, binder = Target(alteration.table, alteration.binder.database.name), alteration.binder
+    target, binder = WriteTarget(alteration.table, alteration.binder.database.name), alteration.binder
     for column in alteration.table.columns:
         try:
             compile_default(target, column, binder)
         except DatatypeMismatchError:
             raise DatatypeMismatchError(f'default for column "{column.name}" cannot be cast automatically to type {column.type}') from None
-    RowRules(target, binder)
+    RowConstraints(target, binder)
     bind_writer(target, binder)
     for stored in texts_of(alteration.table):
         if (stored.use is Use.GENERATED and stored.holder.name == name) or (stored.use in _OF_INDEXES and name in columns_in(stored.text)):
@@ -202,7 +202,7 @@ def with_new_columns(alteration: Alteration) -> TableDescriptor | None:
         if column.column_id not in alteration.converted:
             continue
         source = alteration.values.get(column.column_id, column_value(column.name))
-        scope = Target(first, alteration.binder.database.name).scope
+        scope = WriteTarget(first, alteration.binder.database.name).scope
         if _is_needed(column, alteration) or is_volatile(alteration.binder.bind_scalar(source, scope, "USING")):
             return None
         conversion = stored_expression(source, Use.CONVERSION, first, alteration.binder, column)

@@ -16,7 +16,7 @@ from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTab
 from dsdb.sql.bind.definitions.like_clause import with_copies
 from dsdb.sql.bind.definitions.partitions import check_partitioned, with_partition_key
 from dsdb.sql.bind.definitions.row_ttl import with_ttl
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ddl.core.checks import check_changes
@@ -110,5 +110,5 @@ async def fill_table(table_id: int, found: pa.Table, query: QueryPlan, binder: S
     table = execution.catalog.table_by_id(table_id)
     assert table is not None, "in the draft"
     binder = binder.for_catalog(execution.catalog)
-    target = Target(table, execution.session.database)
+    target = WriteTarget(table, execution.session.database)
     return await Load(target, binder, target.visible_positions(), changed=()).fill(found, query.columns, execution)

@@ -12,7 +12,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import primary_key_name
-from dsdb.sql.bind.definitions.inherited_parts import adoptable, inherit, inherit_foreign_keys, is_awaited_index, row_triggers
+from dsdb.sql.bind.definitions.inherited_parts import adoptable, inherit, inherit_foreign_keys, is_required_index, row_triggers
 from dsdb.sql.bind.definitions.partitions import check_partitioned
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.compatibility import enforces
@@ -170,7 +170,7 @@ async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actio
         if (own := alteration.column(column.name)).nullable:
             alteration.replace_column(own, nullable=False)
     key, table, catalog = parent.declared_key, alteration.table, alteration.editor.catalog
-    lacks_key = key is not None and key.unique and is_awaited_index(key, before) and table.declared_key is None
+    lacks_key = key is not None and key.unique and is_required_index(key, before) and table.declared_key is None
     if key is not None and lacks_key and table.partition_key is None and adoptable(table, parent, key) is None:
         names = [[parent.column_by_id(each).name for each in ids] for ids in ([part.column_id for part in key.columns], key.stored)]
         add_primary_key(alteration, primary_key_name(table, catalog), [(name, False) for name in names[0]], 0, key.parameters, names[1])

@@ -18,18 +18,18 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.create_table import CreateTable
 from dsdb.sql.bind.definitions.inherited_parts import (
+    detached,
     index_shape,
     inherit,
     inherit_foreign_keys,
     own_indexes,
-    released,
     with_index,
-    with_referrers,
+    with_referencing_tables,
 )
 from dsdb.sql.bind.definitions.partitions import check_parent, check_partitioned, check_strategy, read_bound
 from dsdb.sql.bind.scalars.collations import CollationMismatchError
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys, bind_bounds
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
@@ -99,7 +99,7 @@ class CreatePartitionPlan:
         check_parent(parent, table, editor.catalog.changed(editor.changes), "create")
         bound = read_bound(statement.bound, table.name, parent, binder, execution.parameters)
         table = _replace(table, partition_of=PartitionOf(parent_id=parent.table_id, bound=bound))
-        table = with_referrers(inherit_foreign_keys(inherit(table, parent, None, editor.catalog), parent), parent)
+        table = with_referencing_tables(inherit_foreign_keys(inherit(table, parent, None, editor.catalog), parent), parent)
         if table.partition_key is not None:
             check_partitioned(table)
         editor.add_table(table)
@@ -143,7 +143,7 @@ async def _validate(table_id: int, binder: StatementBinder, execution: Execution
     binder = binder.for_catalog(execution.catalog).as_root()
     for leaf in execution.catalog.family(table_id):
         if leaf.partition_key is None and await has_rows(leaf, execution):
-            bounds = bind_bounds(Target(leaf, binder.database.name), binder)
+            bounds = bind_bounds(WriteTarget(leaf, binder.database.name), binder)
             assert bounds is not None, leaf.name
             work = TableWork(leaf, binder, execution.services, BlockChunks(execution))
             await work.check_rows(partial(_check_row, bounds, leaf, message), sorted(bounds.positions))
@@ -196,9 +196,9 @@ class AlterPartitionsPlan:
         _check_constraints(parent, table)
 
         def edit(editor: CatalogEditor) -> None:
-            editor.put(with_referrers(_replace(table, partition_of=place), parent))
+            editor.put(with_referencing_tables(_replace(table, partition_of=place), parent))
             for member in first.family(table.table_id)[1:]:
-                editor.put(with_referrers(_narrowed(member), parent))
+                editor.put(with_referencing_tables(_narrowed(member), parent))
                 editor.excused.add(key_of(member))
 
         await edit_draft(edit, execution)
@@ -219,7 +219,7 @@ class AlterPartitionsPlan:
 
         def edit(editor: CatalogEditor) -> None:
             note_partitions(parent, editor, may_have_rows=True)
-            editor.put(released(table, parent))
+            editor.put(detached(table, parent))
             editor.excused.add(key_of(table))
 
         await edit_draft(edit, execution)

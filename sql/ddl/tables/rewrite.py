@@ -17,7 +17,7 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.type_changes import bind_old_rows
 from dsdb.sql.bind.definitions.used_columns import columns_in
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -84,7 +84,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     binder = binder.for_catalog(execution.catalog).as_root()
     kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in values}
     assigned = [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
-    target = Target(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
+    target = WriteTarget(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
     load = Load(target, binder, [new.columns.index(column) for column in copied], assigned)
     invoker.check_calls()
     if (cut := last_cut(execution.draft, table)) is not None and needs_copy:

@@ -14,7 +14,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
-from dsdb.sql.bind.definitions.enum_migration import replace_idle
+from dsdb.sql.bind.context.synchronous_calls import never_run
+from dsdb.sql.bind.definitions.enum_migration import replace_dependent
 from dsdb.sql.bind.definitions.field_renames import bindings, may_name, rename_fields
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -114,8 +115,8 @@ def follow_row_change(
     if any(contains_type(field, type_id) for field in new.fields.types):
         raise InvalidTableDefinitionError(f"composite type {old} cannot be made a member of itself")
     if renames:
-        rename_fields(type_id, renames, editor, StatementBinder(editor.catalog, session, (), 0).as_root())
-    binder = StatementBinder(editor.catalog.changed(editor.changes), session, (), 0).as_root()
+        rename_fields(type_id, renames, editor, StatementBinder(editor.catalog, session, never_run).as_root())
+    binder = StatementBinder(editor.catalog.changed(editor.changes), session, never_run).as_root()
     tables = _tables(binder.database.database_id, binder.catalog)
     for table in tables:
         users = [column for column in table.columns if contains_type(column.type, type_id)]
@@ -123,7 +124,7 @@ def follow_row_change(
             place = f'because column "{table.name}.{users[0].name}" uses {"it" if noun == "type" else "its row type"}'
             raise FeatureNotSupportedError(f"{what} {place}", hint="Create a new type, and convert the column with ALTER COLUMN ... USING.")
         if users:
-            replace_idle(editor, table, with_each_type(table, binder.catalog.present_type))
+            replace_dependent(editor, table, with_each_type(table, binder.catalog.present_type))
             editor.excused.add(("table", table.table_id))
     _check_users(type_id, _lost_fields(old, new), what, binder.for_catalog(editor.catalog.changed(editor.changes)).as_root())
 

@@ -17,7 +17,8 @@ from typing import Any, Self
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.enum_migration import check_indexes, replace_idle, with_type_ids
+from dsdb.sql.bind.context.synchronous_calls import never_run
+from dsdb.sql.bind.definitions.enum_migration import check_indexes, replace_dependent, with_type_ids
 from dsdb.sql.bind.stored.reading import uses_type
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TypeComment, TypeGrants, TypeOwner
@@ -77,9 +78,9 @@ class Enum(UserType):
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it, after the texts that have its name have got its id."""
-        binder = StatementBinder(editor.catalog, self.place.session, (), 0)
+        binder = StatementBinder(editor.catalog, self.place.session, never_run)
         for table in tables_of(self.place):
-            replace_idle(editor, table, with_type_ids(table, [self.name], binder))
+            replace_dependent(editor, table, with_type_ids(table, [self.name], binder))
         super().relocate(editor, name, schema_id)
 
     def change(self, editor: CatalogEditor, **fields: Any) -> None:
@@ -198,6 +199,6 @@ def _replace_labels(found: Enum, new: EnumLabels, editor: CatalogEditor, binder:
     renamed = [label for number, label in found.labels.values if (number, label) not in new.values]
     for table in tables_of(found.place) if renamed else ():
         check_indexes(table, found.labels, binder)
-        replace_idle(editor, table, with_type_ids(table, renamed, binder))
+        replace_dependent(editor, table, with_type_ids(table, renamed, binder))
     found.change(editor, values=new.values, adding=new.adding)
     renew_types(editor, found.place.database.database_id)

@@ -20,7 +20,7 @@ import pyarrow as pa
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.writes.implied_writes import upsert_statement
-from dsdb.sql.bind.writes.target_table import Target, check_default, check_write, find_written
+from dsdb.sql.bind.writes.target_table import WriteTarget, check_default, check_write, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -64,7 +64,7 @@ class _CopyFrom(ABC):
             raise SqlSyntaxError("COPY ... FROM STDIN came without rows", hint=hint)
         self._statement, self._database = statement, binder.database.name
         self._table = find_written(statement.table, binder, "copy to")
-        target = Target(self._table, self._database)
+        target = WriteTarget(self._table, self._database)
         positions = _sent_positions(target, statement.columns, stream.columns)
         self._bind(target, positions, binder)
         columns = [self._table.columns[position] for position in positions]
@@ -76,7 +76,7 @@ class _CopyFrom(ABC):
         self._lenient = statement.values and LenientConverter(statement.values, self._converter, target, positions, binder)
 
     @abstractmethod
-    def _bind(self, target: Target, positions: Sequence[int], binder: StatementBinder) -> None:
+    def _bind(self, target: WriteTarget, positions: Sequence[int], binder: StatementBinder) -> None:
         """Bind the write of the columns at some positions, and check the user's rights."""
 
     @abstractmethod
@@ -115,7 +115,7 @@ class _CopyFrom(ABC):
 class CopyPlan(_CopyFrom):
     """Inserts the rows, or stages them as a part of an import."""
 
-    def _bind(self, target: Target, positions: Sequence[int], binder: StatementBinder) -> None:
+    def _bind(self, target: WriteTarget, positions: Sequence[int], binder: StatementBinder) -> None:
         check_write(binder, target, Right.INSERT, positions)
         for position, column in enumerate(target.table.columns):
             if position not in positions:
@@ -135,7 +135,7 @@ class CopyPlan(_CopyFrom):
 class UpsertPlan(_CopyFrom):
     """Inserts the rows, or updates those with their primary keys."""
 
-    def _bind(self, target: Target, positions: Sequence[int], binder: StatementBinder) -> None:
+    def _bind(self, target: WriteTarget, positions: Sequence[int], binder: StatementBinder) -> None:
         self._plan = WritePlan(binder.bind_writing(upsert_statement(self._statement.table, target, positions)))
 
     async def _write(self, batches: Batches, execution: Execution) -> int:
@@ -181,12 +181,12 @@ def _unread_stream(execution: Execution, table: TableDescriptor) -> InputStream:
 
 def copied_columns(statement: CopyStatement, binder: StatementBinder) -> tuple[ResultColumn, ...]:
     """Return the columns whose values a COPY reads, in order.  Raises SqlErrors about the statement."""
-    target = Target(find_written(statement.table, binder, "copy to"), binder.database.name)
+    target = WriteTarget(find_written(statement.table, binder, "copy to"), binder.database.name)
     columns = target.table.columns
     return tuple([ResultColumn(columns[at].name, columns[at].type.shown) for at in _named_positions(target, statement.columns)])
 
 
-def _named_positions(target: Target, names: Sequence[str]) -> list[int]:
+def _named_positions(target: WriteTarget, names: Sequence[str]) -> list[int]:
     """Return the position in the table of each column to copy.  Raises UndefinedColumnError, InvalidColumnReferenceError."""
     nodes = list(map(column_value, names))
     columns = target.table.columns
@@ -198,7 +198,7 @@ def _named_positions(target: Target, names: Sequence[str]) -> list[int]:
     return positions
 
 
-def _sent_positions(target: Target, names: Sequence[str], given: Columns) -> list[int]:
+def _sent_positions(target: WriteTarget, names: Sequence[str], given: Columns) -> list[int]:
     """Return the position in the table of each column that is sent.  Raises UndefinedColumnError, DuplicateColumnError, SqlSyntaxError."""
     positions = _named_positions(target, names)
     if len(positions) != len(given):

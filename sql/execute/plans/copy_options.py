@@ -17,7 +17,7 @@ import pyarrow.compute as pc
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.domains import bind_test
-from dsdb.sql.bind.writes.target_table import Target, check_default
+from dsdb.sql.bind.writes.target_table import WriteTarget, check_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.errors import InvalidTextError, SqlError
@@ -47,7 +47,7 @@ class NoDefaultError(SqlError):
 class _Column:
     """A column that is sent."""
 
-    def __init__(self, target: Target, position: int, binder: StatementBinder, options: ValueOptions) -> None:
+    def __init__(self, target: WriteTarget, position: int, binder: StatementBinder, options: ValueOptions) -> None:
         self.position, self._binder = position, binder
         self.descriptor: ColumnDescriptor = target.table.columns[position]
         test = bind_test(self.descriptor.type, binder) if options.skips_rows and self.descriptor.type.has_domain else None
@@ -71,7 +71,7 @@ class LenientConverter:
     """Converts the texts of a COPY with these options."""
 
     def __init__(
-        self, options: ValueOptions, converter: BatchConverter, target: Target, positions: Sequence[int], binder: StatementBinder
+        self, options: ValueOptions, converter: BatchConverter, target: WriteTarget, positions: Sequence[int], binder: StatementBinder
     ) -> None:
         self._options, self._converter = options, converter
         self._columns = [_Column(target, position, binder, options) for position in positions]

@@ -16,7 +16,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, find_written
+from dsdb.sql.bind.writes.target_table import WriteTarget, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, QueryCanceledError, SqlError, UndefinedObjectError
@@ -109,7 +109,7 @@ class ImportPlan:
         self._statement = statement
         self._table = find_written(statement.table, binder, "copy to")
         binder.access.check(self._table, Right.INSERT, [column.column_id for column in self._table.columns])
-        self._load = Load(Target(self._table, binder.database.name), binder, range(len(self._table.columns)))
+        self._load = Load(WriteTarget(self._table, binder.database.name), binder, range(len(self._table.columns)))
         self._database = binder.database.name
 
     async def run(self, execution: Execution) -> Result:

@@ -15,7 +15,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_load
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts
@@ -40,7 +40,9 @@ Batches: TypeAlias = AsyncGenerator[pa.RecordBatch, None]
 class Load:
     """A bound load of the columns at some positions.  changed: as for `bind_load`; such rows meet no policy.  Raises SqlErrors."""
 
-    def __init__(self, target: Target, binder: StatementBinder, positions: Sequence[int], changed: Collection[int] | None = None) -> None:
+    def __init__(
+        self, target: WriteTarget, binder: StatementBinder, positions: Sequence[int], changed: Collection[int] | None = None
+    ) -> None:
         self._columns = [target.table.columns[at] for at in positions]
         self._policy = RowPolicy(target.table, binder) if changed is None and binder.access.is_filtered(target.table) else None
         self._bound = bind_load(target, binder, positions, changed=changed, policy_names=self._policy.columns if self._policy else ())

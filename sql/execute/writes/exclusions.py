@@ -20,8 +20,7 @@ from operator import itemgetter
 
 import trio
 
-from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.ports.transactions import LockStrength, RowWait, SpanScan, Transaction
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
@@ -72,8 +71,8 @@ def _as_present(rule: ExclusionRule, execution: Execution) -> ExclusionRule | No
         return rule
     if table is None or (index := table.index(rule.index.index_id)) is None or not index.exclusion:
         return None
-    binder = StatementBinder(execution.catalog, execution.session, (), 0).as_root()
-    entries = bind_index(index, Target(table, binder.database.name), binder)
+    binder = execution.binder().as_root()
+    entries = bind_index(index, WriteTarget(table, binder.database.name), binder)
     assert isinstance(entries, ExclusionEntries), index
     return entries.rule
 

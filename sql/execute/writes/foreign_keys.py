@@ -24,10 +24,9 @@ from contextlib import aclosing
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.writes.implied_writes import bind_key_action
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
@@ -293,8 +292,10 @@ class _Action:
     """CASCADE, SET NULL or SET DEFAULT of a foreign key: the source of a write to the child.  is_deleted: of the parent's rows."""
 
     def __init__(self, reference: Reference, execution: Execution, *, is_deleted: bool) -> None:
-        binder = StatementBinder(execution.catalog, execution.session, (), len(execution.parameters) - len(STATEMENT_VALUES))
-        write, scalars, given = bind_key_action(Target(reference.child, binder.database.name), binder, reference, is_deleted=is_deleted)
+        binder = execution.binder((), len(execution.parameters) - len(STATEMENT_VALUES))
+        write, scalars, given = bind_key_action(
+            WriteTarget(reference.child, binder.database.name), binder, reference, is_deleted=is_deleted
+        )
         compiled = CompiledWrite(write, scalars, no_query)
         self._reference, self._execution, self._deletes = reference, execution, write.command == DELETE
         self._steps = compiled.steps(write.actions[0], given)

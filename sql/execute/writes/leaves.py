@@ -14,7 +14,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.bind.writes.bound_write import Action, Numbered, Write
+from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault, Write
 from dsdb.sql.bind.writes.leaf_writes import bind_leaf_write, row_id_of
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.catalog.catalog import Catalog
@@ -51,7 +51,7 @@ _CompiledT = TypeVar("_CompiledT", bound=LeafSteps)
 class Leaf(Generic[_CompiledT]):
     """The write to one leaf.  lookups: its dependencies in the catalogue."""
 
-    def __init__(self, compiled: _CompiledT, tree: PartitionTree, row_id: tuple[Numbered, ...], lookups: RecordingCatalog) -> None:
+    def __init__(self, compiled: _CompiledT, tree: PartitionTree, row_id: tuple[SequenceDefault, ...], lookups: RecordingCatalog) -> None:
         self.compiled, self.table, self.lookups, self._row_id = compiled, compiled.write.table, lookups, row_id
         self.places = tree.places(self.table)
         self.row_of = picker(self.places)
@@ -115,7 +115,7 @@ class Leaves(Generic[_CompiledT]):
     def _bound(self, table: TableDescriptor, execution: Execution) -> Leaf[_CompiledT]:
         # Other sessions will use the write, so it keeps a copy of this one, as a plan does.
         lookups, session, tree = RecordingCatalog(execution.catalog), copy(execution.session), self.keys.tree
-        binder = StatementBinder(lookups, session, (), len(execution.parameters) - len(STATEMENT_VALUES))
+        binder = StatementBinder(lookups, session, execution.services.compile_call, (), len(execution.parameters) - len(STATEMENT_VALUES))
         with binder.formats():
             leaf = Leaf(self._compile(bind_leaf_write(self.write, tree, table, binder)), tree, row_id_of(table, binder), lookups)
         session.forget_statement()

@@ -20,9 +20,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action, Numbered, Write
+from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
-from dsdb.sql.bind.writes.target_table import RowRules, Rule, Target
+from dsdb.sql.bind.writes.target_table import CompiledExpression, RowConstraints, WriteTarget
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import SqlError
@@ -172,7 +172,7 @@ class _Assign(ColumnStep):
 class _Number(ColumnStep):
     """Sets a column to the next values of its sequence."""
 
-    def __init__(self, numbered: Numbered, table: TableDescriptor) -> None:
+    def __init__(self, numbered: SequenceDefault, table: TableDescriptor) -> None:
         self._position, self._sequence, self._chosen = numbered
         self._column = table.columns[numbered.position]
         self._convert = assignment(BIGINT, self._column)
@@ -213,7 +213,7 @@ class _BeforeTriggers(WriteStep):
 class _OfRules(ColumnStep):
     """A step that evaluates some stored expressions of the table."""
 
-    def __init__(self, rules: RowRules, evaluated: Collection[Rule], target: Target) -> None:
+    def __init__(self, rules: RowConstraints, evaluated: Collection[CompiledExpression], target: WriteTarget) -> None:
         self._rules, self._evaluated, self._target = rules, evaluated, target
 
     @cached_property
@@ -225,7 +225,7 @@ class _OfRules(ColumnStep):
 class _Generate(_OfRules):
     """Computes the generated columns, also those that a schema change is filling."""
 
-    def __init__(self, rules: RowRules, target: Target) -> None:
+    def __init__(self, rules: RowConstraints, target: WriteTarget) -> None:
         generators = rules.generators
         super().__init__(rules, generators.values(), target)
         self.compute = row_maker([generators[at].compiled if at in generators else column(at) for at in range(len(target.columns))])
@@ -259,7 +259,7 @@ class _Require(ColumnStep):
 class _Constraints(_OfRules):
     """Checks domains, NOT NULL and CHECK.  They are one step, so that the first wrong row raises its error."""
 
-    def __init__(self, rules: RowRules, target: Target) -> None:
+    def __init__(self, rules: RowConstraints, target: WriteTarget) -> None:
         super().__init__(rules, rules.conditions, target)
         self.compute = rules.checked
 

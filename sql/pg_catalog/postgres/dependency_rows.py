@@ -13,7 +13,7 @@ Invariants:
 from collections.abc import Iterator
 
 from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
-from dsdb.sql.bind.definitions.views import tables_of_needed_keys
+from dsdb.sql.bind.definitions.views import tables_grouped_by_key
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, type_oid
 from dsdb.sql.catalog.roles import ROOT_ID
@@ -95,7 +95,7 @@ def _of_postgres(view: CatalogView, each: CatalogObject, own: Address) -> Iterat
             yield own, Address("pg_class", key.oid), NORMAL
         case ViewQuery():
             yield from ((own, Address("pg_class", relation_oid(each.table)), deptype) for deptype in (INTERNAL, NORMAL))
-            for keyed in tables_of_needed_keys(each.table, view.catalog, view.execution.session):
+            for keyed in tables_grouped_by_key(each.table, view.catalog, view.execution.session):
                 yield own, Address("pg_constraint", index_oid(keyed, keyed.primary)), NORMAL
 
 

@@ -132,7 +132,7 @@ async def check(routine: RoutineDescriptor, execution: Execution) -> None:
         hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead."
         raise condition_error("invalid_function_definition", "trigger functions cannot have declared arguments", hint=hint)
     call = RoutineCall(routine, tuple([example_of(argument.type) for argument in routine.arguments]), example_of(routine.result))
-    binder = StatementBinder(execution.catalog, execution.session, (), 0)
+    binder = execution.binder()
 
     def check_all() -> Unit:
         unit = _compile(call, binder, is_validating=True).unit

@@ -19,6 +19,7 @@ from typing import Any, Protocol, TypeVar
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -124,6 +125,10 @@ class Execution(msgspec.Struct, eq=False):
     def exclusion(self) -> Exclusion | None:
         """The conditions that the commit checks instead of taking locks, if the statement is a schema change in one commit."""
         return None if self.session.transaction is None else self.session.transaction.exclusion
+
+    def binder(self, declared: Sequence[SqlType] = (), parameter_count: int = 0) -> StatementBinder:
+        """Return a binder for this catalogue and session."""
+        return StatementBinder(self.catalog, self.session, self.services.compile_call, declared, parameter_count)
 
     def outwards(self) -> "Iterator[Execution]":
         """Yield this execution, and then those of the statements around it."""

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 import pyarrow as pa
 import trio
 
+from dsdb.sql.bind.context.synchronous_calls import CallCompiler
 from dsdb.sql.catalog.temporary import LiveSchemas
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
@@ -77,6 +78,7 @@ class Services:
     sequence_route: InitVar[IssuerRoute]
     pacer: WorkPacer
     run_job: JobRunner
+    compile_call: CallCompiler
     now: Callable[[], int]
     """Wall clock in microseconds since the epoch, for now() only."""
     clock: Callable[[], float] = trio.current_time

@@ -97,7 +97,7 @@ class _Function:
         """Return the plan of a query.  Raises SqlErrors."""
         key = (statement.parsed.key, types)
         if key not in self._plans:
-            binder = StatementBinder(self.catalog, self.session, types, len(types))
+            binder = StatementBinder(self.catalog, self.session, compile_call, types, len(types))
             binder.context.is_fixed = self.is_fixed
             if self.is_fixed:
                 binder.context.access = binder.access.of_role(self.call.routine.owner_id)
@@ -138,6 +138,7 @@ class _Computation:
     def __init__(self, function: _Function, last: Sequence[Datum], work: _Work, nesting: Nesting) -> None:
         self.function, self.last, self.work, self.nesting = function, last, work, nesting
         self.root = self.services = self
+        self.compile_call = compile_call
         self.attempt = work.pace
         self.catalog, self.session = function.catalog, function.session
         self.access = Access(function.catalog, function.session.current_user)
@@ -215,7 +216,7 @@ class _Frame(Frame):
         self._computation.work.spend(1)
 
 
-def computer(call: RoutineCall, catalog: Catalog, session: Session | None) -> Compute:
+def compile_call(call: RoutineCall, catalog: Catalog, session: Session | None) -> Compute:
     """Compile a call.  session: see `_Function`.  Raises SqlErrors."""
     function = _Function(call, catalog, session)
 

@@ -17,9 +17,9 @@ from functools import cache
 
 import pyarrow as pa
 
-from dsdb.sql.bind.context.effects import catalog_change, check_reads_only, may_use_rows, must_be_alone
+from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_refused_in_block, may_use_rows
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
-from dsdb.sql.bind.statements.nested import KnownScalar, NestedStatement, nested_statements
+from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement, nested_statements
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.cursors.lazy_rows import open_with_effects
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError, TableInUseError
@@ -101,7 +101,7 @@ class NestedStatements:
 
     def _scalar(
         self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], context: tuple[object, ...]
-    ) -> KnownScalar:
+    ) -> CachedScalar:
         session = frame.execution.session
         frame.execution.attempt.work += PLANNING_WORK
         inputs, session.inputs = session.inputs, frame.inputs
@@ -111,8 +111,8 @@ class NestedStatements:
             session.inputs = inputs
         plan = cached.plan
         if type(plan) is not QueryPlan or plan.scalar is None:
-            return KnownScalar(session.settings.identity, context, UNKNOWN, None, lambda *_: ())
-        return KnownScalar(session.settings.identity, context, plan.columns[0].type, plan.scalar, cached.values)
+            return CachedScalar(session.settings.identity, context, UNKNOWN, None, lambda *_: ())
+        return CachedScalar(session.settings.identity, context, plan.columns[0].type, plan.scalar, cached.values)
 
     async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
         """See `Frame.run`."""
@@ -262,10 +262,10 @@ def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
         check_unrestricted(statement)
     if statement.as_of is not None:
         raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a function", hint="Give it to the calling statement.")
-    if change is not None and must_be_alone(change):
+    if change is not None and is_refused_in_block(change):
         raise ActiveTransactionError(f"{change} cannot be executed from a function")
     if session.reads_past or (session.read_only if session.transaction is None else session.transaction.read_only):
-        check_reads_only(statement, session)
+        check_read_only(statement, session)
 
 
 def _check_only_reads(statement: ParsedStatement, plan: Plan) -> None:

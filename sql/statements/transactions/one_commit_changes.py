@@ -7,7 +7,7 @@ Invariants:
 - It never waits for a lock, and never commits past one that the path with locks would wait for.
 - Only the path with locks gives the client an error about the change, because a wait for a lock may lead to another outcome.
 
-Not here: which statements are tried (`effects.may_run_at_once`), noting locks (`change_locks`), and the commit (`catalog.leases`).
+Not here: which statements are tried (`effects.may_run_in_one_commit`), noting locks (`change_locks`), and the commit (`catalog.leases`).
 """
 
 from collections.abc import Sequence

@@ -21,7 +21,7 @@ from collections.abc import Sequence
 
 import trio
 
-from dsdb.sql.bind.context.effects import catalog_change, check_reads_only, is_always_serializable, must_be_alone
+from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_always_serializable, is_refused_in_block
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, OutdatedTableError, check_used
@@ -46,23 +46,11 @@ from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.parse.session.transactions import SetConstraints, TransactionStatement, Verb
 from dsdb.sql.ports.cluster import ImportEnd
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
-from dsdb.sql.ports.transactions import (
-    AmbiguousCommitError,
-    DeadlineExceededError,
-    DeadlockError,
-    PortError,
-    WriteBlockedError,
-)
+from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededError, DeadlockError, PortError, WriteBlockedError
 from dsdb.sql.session.commands.exported_snapshots import import_snapshot
 from dsdb.sql.session.context.counts import report_committed
 from dsdb.sql.session.context.execution import StatementServices
-from dsdb.sql.session.context.port_failures import (
-    RETRY_HINT,
-    DeadlockDetectedError,
-    FencedTableError,
-    fenced_table,
-    to_sql_error,
-)
+from dsdb.sql.session.context.port_failures import RETRY_HINT, DeadlockDetectedError, FencedTableError, fenced_table, to_sql_error
 from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.journal import Journal
@@ -210,8 +198,8 @@ class SessionTransactions:
         change = catalog_change(statement)
         if change is not None:
             if transaction.read_only:
-                check_reads_only(statement, session)
-            if must_be_alone(change):
+                check_read_only(statement, session)
+            if is_refused_in_block(change):
                 refuse_change(change, transaction)
                 await self.commit(session)
                 return None
@@ -220,7 +208,7 @@ class SessionTransactions:
                 "AS OF SYSTEM TIME is not supported for one statement of a transaction", hint="Give it to BEGIN, or commit first."
             )
         if transaction.read_only:
-            check_reads_only(statement, session)
+            check_read_only(statement, session)
         if session.cursors:
             await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
         transaction.note_statement(statement)
@@ -575,7 +563,7 @@ def begins_dump(statement: ParsedStatement, transaction: OpenTransaction) -> boo
 def commits_itself(statement: ParsedStatement) -> bool:
     """Tell whether a statement is a schema change that cannot be part of a transaction."""
     change = catalog_change(statement)
-    return change is not None and must_be_alone(change)
+    return change is not None and is_refused_in_block(change)
 
 
 def refuse_change(change: str, transaction: OpenTransaction) -> None:

@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
@@ -40,7 +41,7 @@ def test_a_bound_query_has_its_effects() -> None:
         database, session = await with_table()
         catalog = await load_catalog(database.services.begin())
         for text, expected in EFFECTS.items():
-            bound = bind_statement(parse_statements(text)[0], StatementBinder(catalog, session, (), 0))
+            bound = bind_statement(parse_statements(text)[0], StatementBinder(catalog, session, never_run))
             assert isinstance(bound, WholeQuery)
             effects = bound.effects
             assert ([table.name for table in effects.reads], effects.writes, effects.locks, effects.calls_with_effect) == expected, text

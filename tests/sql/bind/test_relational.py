@@ -10,6 +10,7 @@ import trio
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
@@ -43,7 +44,7 @@ def trees() -> list[Query]:
     async def main() -> list[Query]:
         database, session = await with_table()
         catalog = await load_catalog(database.services.begin())
-        bound = [bind_statement(parse_statements(text)[0], StatementBinder(catalog, session, (), 0)) for text in TEXTS]
+        bound = [bind_statement(parse_statements(text)[0], StatementBinder(catalog, session, never_run)) for text in TEXTS]
         database.close()
         return [each.tree for each in bound if isinstance(each, WholeQuery)]
 

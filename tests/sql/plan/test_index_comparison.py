@@ -6,7 +6,8 @@ import pytest
 import trio
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.context.synchronous_calls import never_run
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID, TableDescriptor
 from dsdb.sql.ddl.tables.online.chunks import OnlineChunks
@@ -81,8 +82,8 @@ def test_differences_are_corrected() -> None:
         await _damage(database)
         services, table = database.services, await _table(database)
         parts = OnlineChunks(services, lambda catalog: True, lambda rows: None, 0)
-        binder = StatementBinder(await load_catalog(services.begin()), session, (), 0)
-        target = Target(table, binder.database.name)
+        binder = StatementBinder(await load_catalog(services.begin()), session, never_run)
+        target = WriteTarget(table, binder.database.name)
         for index in table.indexes:
             await correct_index(target, index.index_id, binder, services, parts)
         assert await problems(database, session) == []

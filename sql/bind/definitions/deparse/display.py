@@ -14,13 +14,14 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.context.session import Session
+from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.deparse.extension_members import mark_extension_members, write_out_operators
 from dsdb.sql.bind.definitions.deparse.implicit_casts import put_implicit_casts
-from dsdb.sql.bind.definitions.deparse.operand_types import watch
+from dsdb.sql.bind.definitions.deparse.operand_types import annotate_types
 from dsdb.sql.bind.definitions.deparse.query_names import branches_of, put_item_names, put_output_names, put_sort_keys
 from dsdb.sql.bind.definitions.deparse.table_names import TableRenamer, aliased, put_written_names, qualified_column
 from dsdb.sql.bind.definitions.operators import is_visible
-from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
+from dsdb.sql.bind.definitions.queries import bind_definition, row_scope
 from dsdb.sql.bind.definitions.standard_bodies import bind_body_statement
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, TAKES_JSON_PATH
@@ -39,10 +40,10 @@ from dsdb.sql.bind.stored.reading import (
     stored_tree,
     trigger_condition,
     view_query,
-    with_present_types,
+    with_current_types,
 )
 from dsdb.sql.bind.stored.routine_names import put_routine_names
-from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import VALUE
@@ -159,7 +160,7 @@ class Display(NamedTuple):
         if (policy.check if of_new_rows else policy.using) is None:
             return None
         tree = policy_condition(table, policy, self.names, of_new_rows=of_new_rows)
-        tree = self._named(tree, lambda copy, binder: bind_alone(copy, row_scope(table, binder), binder), outer=table.name)
+        tree = self._named(tree, lambda copy, binder: bind_definition(copy, row_scope(table, binder), binder), outer=table.name)
         _put_row_name(tree, table.name)
         return expression_text(tree, self.style)
 
@@ -169,22 +170,22 @@ class Display(NamedTuple):
 
     def query(self, view: TableDescriptor) -> str:
         """Show the query of a view."""
-        tree = self._named(view_query(view, self.names), lambda copy, binder: bind_alone(copy, None, binder), TEXT)
+        tree = self._named(view_query(view, self.names), lambda copy, binder: bind_definition(copy, None, binder), TEXT)
         return query_text(tree if self.style is Style.PLAIN else _with_output_names(tree, view), self.style)
 
     def body(self, routine: RoutineDescriptor) -> str:
         """Show a standard body: RETURN … or BEGIN ATOMIC … END."""
         trees = [each.tree for each in body_statements(routine.body, routine.references) if isinstance(each.tree, exp.Expr)]
         for at, tree in enumerate(trees):
-            tree = with_present_types(tree, self.names)
-            self._watch(tree, lambda copy, binder: bind_body_statement(copy, routine, binder), [each.type for each in routine.inputs])
+            tree = with_current_types(tree, self.names)
+            self._annotate(tree, lambda copy, binder: bind_body_statement(copy, routine, binder), [each.type for each in routine.inputs])
             put_written_names(tree, self.names)
             trees[at] = _with_argument_names(self._named(tree, None), routine)
         if routine.is_return_body:
             return f"RETURN {line_text(trees[0].expressions[0].unalias(), self.style)}"
         return "BEGIN ATOMIC\n" + "".join([f" {query_text(tree, self.style, 1).lstrip()};\n" for tree in trees]) + "END"
 
-    def _watch(self, tree: exp.Expr, bind: _Bind, parameters: Sequence[SqlType] = ()) -> None:
+    def _annotate(self, tree: exp.Expr, bind: _Bind, parameters: Sequence[SqlType] = ()) -> None:
         """Find the types of a tree's operands, if the style needs them."""
         session = self.session
         if self.style is Style.PLAIN or session is None or all(isinstance(node, _WITHOUT_OPERANDS) for node in walk(tree)):
@@ -192,9 +193,9 @@ class Display(NamedTuple):
 
         def bind_copy(copy: exp.Expr) -> None:
             assert isinstance(self.names.catalog, Catalog), "a session sees a whole catalogue"
-            bind(copy, StatementBinder(self.names.catalog, session, (), 0).as_root())
+            bind(copy, StatementBinder(self.names.catalog, session, never_run).as_root())
 
-        watch(tree, bind_copy, parameters)
+        annotate_types(tree, bind_copy, parameters)
 
     def _named(self, tree: exp.Expr, bind: _Bind | None, assigned: SqlType | None = None, outer: str = "") -> exp.Expr:
         """Prepare a tree for the printer.
@@ -202,7 +203,7 @@ class Display(NamedTuple):
         bind: None if the tree is watched already; assigned: the type that gets its value; outer: the table that its sub-queries see.
         """
         if bind is not None:
-            self._watch(tree, bind)
+            self._annotate(tree, bind)
         root = exp.Paren(this=tree)
         if self.style is not Style.PLAIN:
             put_output_names(root)
@@ -256,7 +257,7 @@ def _in_scope(scope: Scope) -> _Bind:
 
 
 def _in_row_of(table: TableDescriptor) -> _Bind:
-    return lambda tree, binder: binder.bind_scalar(tree, Target(table, binder.database.name).stored_scope, "a definition")
+    return lambda tree, binder: binder.bind_scalar(tree, WriteTarget(table, binder.database.name).stored_scope, "a definition")
 
 
 def _qualify_extensions(tree: exp.Expr, names: Names) -> None:

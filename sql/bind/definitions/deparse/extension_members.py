@@ -23,10 +23,10 @@ from functools import reduce
 
 from sqlglot import exp
 
-from dsdb.sql.bind.definitions.deparse.operand_types import column_types, is_query, quantified, type_seen
+from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, column_types, is_query, quantified
 from dsdb.sql.bind.facts import OF_EXTENSION
 from dsdb.sql.bind.stored.expression_printer import are_typed_alike
-from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, UsingPair, sighting_of
+from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, UsingPair, annotation_of
 from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.catalog.search_path import Names
@@ -50,12 +50,12 @@ def mark_extension_members(root: exp.Expr) -> None:
         if isinstance(node, exp.Anonymous):
             OF_EXTENSION.set(node, _extension_of_call(node))
         elif isinstance(node, (exp.In, exp.Between, *_PATTERNS)) or symbol_of(node):
-            OF_EXTENSION.set(node, _extension_of_operator(node, tuple(map(type_seen, node.iter_expressions()))))
+            OF_EXTENSION.set(node, _extension_of_operator(node, tuple(map(annotated_type, node.iter_expressions()))))
 
 
 def _extension_of_call(call: exp.Anonymous) -> str | None:
     arguments = [part for each in call.expressions for part in (each.expressions if isinstance(each, exp.Distinct) else [each])]
-    types = tuple(map(type_seen, arguments))
+    types = tuple(map(annotated_type, arguments))
     if call.name == "citext" or (call.name in CITEXT_FUNCTIONS and _are_citext(types[:2])):
         return "citext"
     return _extension_of_overload(call.name, types)
@@ -98,14 +98,14 @@ def write_out_operators(root: exp.Expr, names: Names) -> None:
     """Replace each form below a watched root whose operators need a schema, but cannot have one."""
 
     def needs_schema(tree: exp.Expr) -> bool:
-        nodes = walk(tree, prune=lambda node: sighting_of(node) is not None)
-        return any(names.extension_qualifiers(OF_EXTENSION.get(node)) for node in nodes if sighting_of(node) is None)
+        nodes = walk(tree, prune=lambda node: annotation_of(node) is not None)
+        return any(names.extension_qualifiers(OF_EXTENSION.get(node)) for node in nodes if annotation_of(node) is None)
 
-    used = {type_seen(node).definition.extension for node in walk(root)}
+    used = {annotated_type(node).definition.extension for node in walk(root)}
     for node in reversed(list(root.dfs())) if any(map(names.extension_qualifiers, used)) else ():
         if (written := _written_out(node)) is not None and needs_schema(written):
-            if (sighting := sighting_of(node)) is not None:
-                SIGHTING.set(written, sighting)
+            if (annotation := annotation_of(node)) is not None:
+                ANNOTATION.set(written, annotation)
             node.replace(written)
     _put_join_conditions(root, needs_schema)
     # PostgreSQL shows these in no other form.
@@ -180,8 +180,8 @@ def _compared(kind: type[exp.Expr], left: exp.Expr, right: exp.Expr) -> exp.Expr
     if _fields(left) and is_query(query):
         return _compared_with_rows(kind, left, right, query)
     *before, last = _pairs(left, right)
-    node = kind(this=copy_of(last[0]), expression=_copy_as(last[1], type_seen(last[0])))
-    OF_EXTENSION.set(node, _extension_of_operator(node, tuple(map(type_seen, last))))
+    node = kind(this=copy_of(last[0]), expression=_copy_as(last[1], annotated_type(last[0])))
+    OF_EXTENSION.set(node, _extension_of_operator(node, tuple(map(annotated_type, last))))
     if kind not in _ORDERS:
         return _joined(exp.And if kind is exp.EQ else exp.Or, [*(_compared(kind, *pair) for pair in before), node])
     for pair in reversed(before):
@@ -234,8 +234,8 @@ def _put_join_conditions(root: exp.Expr, needs_schema: Callable[[exp.Expr], bool
     """The expression for each merged column that is none of its two sides, by engine name."""
     by_query: dict[int, list[tuple[exp.Join, Sequence[UsingPair]]]] = {}
     for join in find_all(root, exp.Join):
-        if (sighting := sighting_of(join)) is not None and sighting.using:
-            by_query.setdefault(id(join.parent_select), []).append((join, sighting.using))
+        if (annotation := annotation_of(join)) is not None and annotation.using:
+            by_query.setdefault(id(join.parent_select), []).append((join, annotation.using))
     for joins in by_query.values():
         # An alias of a join needs each name only once.
         if any(join.alias or _has_alias(join) for join, _ in joins):
@@ -249,8 +249,8 @@ def _put_join_conditions(root: exp.Expr, needs_schema: Callable[[exp.Expr], bool
                 join.set("using", None)
                 join.set("method", None)
     for column in list(find_all(root, exp.Column)) if merged else ():
-        if (sighting := sighting_of(column)) is not None and sighting.engine_name in merged:
-            value = copy_of(merged[sighting.engine_name])
+        if (annotation := annotation_of(column)) is not None and annotation.engine_name in merged:
+            value = copy_of(merged[annotation.engine_name])
             column.replace(exp.Alias(this=value, alias=copy_of(column.this)) if isinstance(column.parent, exp.Select) else value)
 
 
@@ -274,7 +274,7 @@ def _merged_value(pair: UsingPair, pairs: dict[str, UsingPair]) -> exp.Expr:
 
 
 def _typed(node: exp.Expr, type_: SqlType) -> exp.Expr:
-    SIGHTING.set(node, Sighting(type_))
+    ANNOTATION.set(node, Annotation(type_))
     return node
 
 

@@ -15,10 +15,10 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.definitions.deparse.operand_types import is_query, quantified, type_seen
+from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, is_query, quantified
 from dsdb.sql.bind.definitions.deparse.query_names import branches_of, shows_names
 from dsdb.sql.bind.facts import KNOWN_TYPE, TAKES_JSON_PATH
-from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, sighting_of
+from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, annotation_of
 from dsdb.sql.bind.stored.object_names import type_of_name
 from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.bind.type_names import type_node
@@ -66,7 +66,7 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
                 _simplify_cast(node)
             case exp.Operator() if node.args["operator"] == "@@":
                 # Else it is full-text search.
-                left, right = type_seen(node.this), type_seen(node.expression)
+                left, right = annotated_type(node.this), annotated_type(node.expression)
                 TAKES_JSON_PATH.set(node, left.is_json or (left == UNKNOWN and right.is_text))
             case exp.Operator() if _type(node.expression) == VARCHAR and quantified(node.expression) is None:
                 _convert(node.expression, TEXT)
@@ -77,7 +77,7 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
                     _convert(value, DOUBLE)
             case exp.Substring() if HAS_COMMAS.is_on(node) or (_type(node.args["start"]).is_text and not node.args.get("length")):
                 call = exp.Anonymous(this="substring", expressions=list(copy_of(node).iter_expressions()))
-                _of_call(SIGHTING.set(node.replace(call), Sighting(_type(node))), names)
+                _of_call(ANNOTATION.set(node.replace(call), Annotation(_type(node))), names)
             case exp.In() if node.expressions and not any(map(is_query, node.expressions)):
                 _of_list(node)
             case exp.Case():
@@ -99,7 +99,7 @@ def _type(node: exp.Expr) -> SqlType:
     node = without_parentheses(node)
     if isinstance(node, exp.Cast):
         return (type_of_name(node.to) or UNKNOWN).base.plain
-    return type_seen(node).plain
+    return annotated_type(node).plain
 
 
 def _is_untyped(node: exp.Expr) -> bool:
@@ -109,7 +109,7 @@ def _is_untyped(node: exp.Expr) -> bool:
 def _has_domain(node: exp.Expr) -> bool:
     if isinstance(node := without_parentheses(node), exp.Cast):
         return (type_of_name(node.to) or UNKNOWN).domain is not None
-    return (sighting := sighting_of(node)) is not None and sighting.declared.domain is not None
+    return (annotation := annotation_of(node)) is not None and annotation.declared.domain is not None
 
 
 def _convert(node: exp.Expr, type_: SqlType) -> None:
@@ -119,7 +119,7 @@ def _convert(node: exp.Expr, type_: SqlType) -> None:
     cast = exp.Cast(to=_type_node(type_))
     node.replace(cast)
     cast.set("this", exp.Paren(this=node) if isinstance(node, exp.Array) else node)
-    SIGHTING.set(cast, Sighting(type_))
+    ANNOTATION.set(cast, Annotation(type_))
 
 
 def _type_node(type_: SqlType) -> exp.DataType:
@@ -140,9 +140,9 @@ def _simplify_cast(cast: exp.Cast) -> None:
     elif isinstance(value, exp.Array) and _can_cast_items(value, target):
         for item in list(value.expressions):
             _convert(_without_text_type(item), target.element or target)
-    elif not _is_idle(value, target):
+    elif not _has_type(value, target):
         return
-    SIGHTING.set(cast.replace(value), Sighting(target))
+    ANNOTATION.set(cast.replace(value), Annotation(target))
 
 
 def _without_text_type(node: exp.Expr) -> exp.Expr:
@@ -156,15 +156,15 @@ def _can_cast_items(array: exp.Array, target: SqlType) -> bool:
     return is_flat and target.is_array and target == target.plain and not target.has_domain
 
 
-def _is_idle(value: exp.Expr, target: SqlType) -> bool:
+def _has_type(value: exp.Expr, target: SqlType) -> bool:
     """Tell whether a value has a type, with its modifiers, in PostgreSQL too."""
-    sighting = sighting_of(value)
+    annotation = annotation_of(value)
     if isinstance(value, exp.Literal) and not value.is_string:
         return target in _BARE_CONSTANTS and bool(_BARE_CONSTANTS[target].fullmatch(value.name)) and len(value.name) < 10
     if isinstance(value, exp.Cast):
         return type_of_name(value.to) == target
     is_sure = isinstance(value, exp.Column) or (target in (TEXT, INT, BOOL) and not _is_untyped(value))
-    return is_sure and sighting is not None and sighting.declared.with_collation(None) == target and not target.is_row
+    return is_sure and annotation is not None and annotation.declared.with_collation(None) == target and not target.is_row
 
 
 def _of_operator(kind: type[exp.Expr], operands: Sequence[exp.Expr]) -> None:
@@ -244,7 +244,7 @@ def _unify(nodes: Sequence[exp.Expr], result: exp.Expr | None = None) -> None:
     for node in list(nodes):
         _convert(_without_text_type(node) if common == VARCHAR and _type(node) == TEXT else node, common)
     if result is not None and common.name in _STRINGS:
-        SIGHTING.set(result, Sighting(common))
+        ANNOTATION.set(result, Annotation(common))
 
 
 def _of_outputs(query: exp.Expr) -> None:
@@ -306,7 +306,7 @@ def _of_call(call: exp.Anonymous, names: Names) -> None:
     elif call.name == "nullif" and len(arguments) == 2:
         _of_operator(exp.EQ, arguments)
         _retype_literal(arguments[1])
-        SIGHTING.set(call, Sighting(_type(call.expressions[0])))
+        ANNOTATION.set(call, Annotation(_type(call.expressions[0])))
     elif call.name == "age" and len(arguments) == 1 and types[0].name is TypeName.DATE:
         _convert(arguments[0], TIMESTAMPTZ)
     elif call.name == "mod":

@@ -1,6 +1,6 @@
 """Lets the binder say which types the parts of a stored tree have.  The tree's text alone does not tell them.
 
-    `watch` a tree ─▶ the binder binds a copy, and fills the shared `Sighting` of each node ─▶ `type_seen`
+    `annotate_types` a tree ─▶ the binder binds a copy, and fills the shared `Annotation` of each node ─▶ `annotated_type`
 
 Invariants:
 - A node that the binder has not reached, or that was added later, has the type UNKNOWN.
@@ -11,30 +11,30 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, noting, sighting_of
+from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, annotation_of, noting
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 
-def watch(tree: exp.Expr, bind: Callable[[exp.Expr], object], parameters: Sequence[SqlType] = ()) -> None:
+def annotate_types(tree: exp.Expr, bind: Callable[[exp.Expr], object], parameters: Sequence[SqlType] = ()) -> None:
     """Find the types of a tree's nodes.  bind: binds a copy in its context; parameters: the types of `$1` and its like."""
     for node in walk(tree):
-        SIGHTING.set(node, Sighting(parameters[int(node.name) - 1].evaluated if isinstance(node, exp.Parameter) else UNKNOWN))
+        ANNOTATION.set(node, Annotation(parameters[int(node.name) - 1].evaluated if isinstance(node, exp.Parameter) else UNKNOWN))
     # With notes, the binder leaves calls as they are, and plans no locks.
     with noting(), suppress(SqlError):
         bind(copy_of(tree))
 
 
-def type_seen(node: exp.Expr) -> SqlType:
+def annotated_type(node: exp.Expr) -> SqlType:
     """Return the type of a node.  That of ANY, ALL or a sub-query is the type of the values that it gives."""
     node = without_parentheses(node)
     if (values := quantified(node)) is not None:
-        return type_seen(values) if is_query(values) else type_seen(values).element or UNKNOWN
+        return annotated_type(values) if is_query(values) else annotated_type(values).element or UNKNOWN
     if is_query(node):
         return next(iter(column_types(node)), UNKNOWN)
-    return UNKNOWN if (sighting := sighting_of(node)) is None else sighting.type
+    return UNKNOWN if (annotation := annotation_of(node)) is None else annotation.type
 
 
 def is_query(node: exp.Expr) -> bool:
@@ -54,7 +54,7 @@ def column_types(query: exp.Expr) -> list[SqlType]:
     if isinstance(query, exp.SetOperation):
         rows = [column_types(query.this), column_types(query.expression)]
     elif isinstance(query, exp.Values):
-        rows = [list(map(type_seen, row.expressions if isinstance(row, exp.Tuple) else [row])) for row in query.expressions]
+        rows = [list(map(annotated_type, row.expressions if isinstance(row, exp.Tuple) else [row])) for row in query.expressions]
     else:
-        rows = [[type_seen(item.unalias()) for item in query.expressions]]
+        rows = [[annotated_type(item.unalias()) for item in query.expressions]]
     return [min(types, key=lambda type_: (type_ == UNKNOWN, type_.definition.extension is not None)) for types in zip(*rows)]

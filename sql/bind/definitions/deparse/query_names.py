@@ -15,7 +15,7 @@ from sqlglot import exp
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
-from dsdb.sql.bind.stored.notes import sighting_of
+from dsdb.sql.bind.stored.notes import annotation_of
 from dsdb.sql.parse.trees import copy_of, find, find_all, walk
 from dsdb.sql.parse.writes import WRITES
 
@@ -89,9 +89,9 @@ def put_item_names(root: exp.Expr, outer: Set[str]) -> None:
     if find(root, exp.Select) is None or any(isinstance(node, (*WRITES, exp.Lock)) for node in walk(root)):
         return
     for join in find_all(root, exp.Join):
-        if join.method and (sighting := sighting_of(join)) is not None and sighting.using:
+        if join.method and (annotation := annotation_of(join)) is not None and annotation.using:
             join.set("method", None)
-            join.set("using", [identifier(pair.left.parts[-1]) for pair in sighting.using])
+            join.set("using", [identifier(pair.left.parts[-1]) for pair in annotation.using])
     for column in [each for each in find_all(root, exp.Column) if _is_row_argument(each)]:
         column.replace(exp.Column(this=exp.Star(), table=column.this))
     _rename(root, {}, outer, {each.name for each in find_all(root, exp.Column) if not each.table})
@@ -99,8 +99,8 @@ def put_item_names(root: exp.Expr, outer: Set[str]) -> None:
 
 def _is_row_argument(column: exp.Column) -> bool:
     """Tell whether a name stands for the whole row of a table, in a call."""
-    sighting, call = sighting_of(column), column.parent
-    is_row = sighting is not None and sighting.type.is_row and not sighting.engine_name and not column.table
+    annotation, call = annotation_of(column), column.parent
+    is_row = annotation is not None and annotation.type.is_row and not annotation.engine_name and not column.table
     return is_row and isinstance(call, exp.Anonymous) and call.name != "row" and not VARIABLE.is_on(column)
 
 

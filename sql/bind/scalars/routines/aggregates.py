@@ -12,10 +12,10 @@ Invariants:
 from collections.abc import Sequence
 
 from dsdb.sql.bind.scalars.binder import Binder
-from dsdb.sql.bind.scalars.coerce import coerce_exactly, refuse_equality
+from dsdb.sql.bind.scalars.coerce import coerce_exactly, require_equality
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.routines.calls import Resolved
-from dsdb.sql.bind.scalars.routines.polymorphism import choice_for
+from dsdb.sql.bind.scalars.routines.calls import ResolvedCall
+from dsdb.sql.bind.scalars.routines.polymorphism import actual_types
 from dsdb.sql.bind.scalars.routines.references import bind_reference, is_passed_as, is_strict, reduction_node
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.catalog.rights import Access
@@ -25,11 +25,11 @@ from dsdb.sql.ir.scalars import STATE, AggregateCall, Cast, Reduction, Scalar, S
 from dsdb.sql.types.sql_type import BOOL, UNKNOWN
 
 
-def aggregate_call(resolved: Resolved, order: Sequence[SortKey], binder: Binder, *, is_distinct: bool) -> Scalar:
+def aggregate_call(resolved: ResolvedCall, order: Sequence[SortKey], binder: Binder, *, is_distinct: bool) -> Scalar:
     """Make the bare call of an aggregate.  order: the bound elements of its ORDER BY.  Raises SqlErrors."""
     arguments, order = resolved.arguments, list(order)
     if is_distinct:
-        given = [each for argument in arguments for each in _before_casts(refuse_equality(argument))]
+        given = [each for argument in arguments for each in _before_casts(require_equality(argument))]
         if any(_before_casts(element.value)[-1] not in given for element in order):
             raise InvalidColumnReferenceError("in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list")
         # PostgreSQL sorts to find the distinct values, and results depend on their order.
@@ -43,9 +43,9 @@ def _before_casts(node: Scalar) -> list[Scalar]:
     return [node, *_before_casts(node.operands[0])] if isinstance(node, Cast) else [node]
 
 
-def _reduction(resolved: Resolved, binder: Binder) -> Reduction:
+def _reduction(resolved: ResolvedCall, binder: Binder) -> Reduction:
     routine, types, names = resolved.call.routine, resolved.call.types, binder.context.names
-    choice = choice_for([each.type for each in routine.arguments], types)
+    choice = actual_types([each.type for each in routine.arguments], types)
     assert routine.aggregate is not None, routine.name
     assert choice is not None, "the call has been resolved"
     assert names is not None, "they have found the aggregate"
@@ -56,7 +56,7 @@ def _reduction(resolved: Resolved, binder: Binder) -> Reduction:
     starts_with_value = skips_nulls and own.initial is None
     if starts_with_value and not (types and is_passed_as(types[0], state_type)):
         raise InvalidFunctionDefinitionError(f"aggregate {routine.signature} needs to have compatible input type and transition type")
-    inner = Binder(binder.scope, binder.context.within("the function of an aggregate"))
+    inner = binder.within("the function of an aggregate")
     values = tuple([column(f"value {at}", type_, nullable=not skips_nulls) for at, type_ in enumerate(types)])
     state = column(STATE, state_type, nullable=not skips_nulls)
     step = coerce_exactly(bind_reference(own.transition, [state, *values], inner, owner), state_type)
@@ -69,7 +69,7 @@ def _reduction(resolved: Resolved, binder: Binder) -> Reduction:
     return Reduction(routine.name, routine.routine_id, initial, step, values, final, skips_nulls, starts_with_value)
 
 
-def with_gathered_rows(bound: Scalar) -> Scalar:
+def as_array_reduction(bound: Scalar) -> Scalar:
     """Replace a user's aggregate, with its FILTER and OVER, by the reduction of an array, unless a window can run it as it is."""
     if not isinstance(bound, AggregateCall) or bound.reduction is None or (bound.over is not None and not _needs_engine(bound.over.frame)):
         return bound

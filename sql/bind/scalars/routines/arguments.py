@@ -48,7 +48,7 @@ ARGUMENT_NAMES: dict[str, dict[str, str | None]] = {
 """For each built-in function, PostgreSQL's names of its arguments in their order, each with the text of its default if it has one."""
 
 
-class WrittenCall(NamedTuple):
+class ParsedCall(NamedTuple):
     """A parsed call.  parts: its dotted name; names: of the last arguments; is_variadic: the last argument follows VARIADIC."""
 
     node: exp.Expr
@@ -95,7 +95,7 @@ def aggregate_parts(node: exp.Expr) -> AggregateParts:
     return AggregateParts([] if is_star else arguments, order, is_distinct=False, is_star=is_star)
 
 
-def written_call(node: exp.Expr) -> WrittenCall:
+def parsed_call(node: exp.Expr) -> ParsedCall:
     """Read the name and the arguments of a call.  Raises SqlSyntaxError."""
     arguments, names, is_variadic = list[exp.Expr](), list[str](), False
     for argument in aggregate_parts(node).arguments:
@@ -112,10 +112,10 @@ def written_call(node: exp.Expr) -> WrittenCall:
             raise SqlSyntaxError("positional argument cannot follow named argument", position=position_of(argument))
         is_variadic = isinstance(argument, exp.Variadic)
         arguments.append(argument.this if is_variadic else argument)
-    return WrittenCall(node, dotted_name(node), tuple(arguments), tuple(names), is_variadic)
+    return ParsedCall(node, dotted_name(node), tuple(arguments), tuple(names), is_variadic)
 
 
-def by_position(call: WrittenCall) -> list[exp.Expr] | None:
+def by_position(call: ParsedCall) -> list[exp.Expr] | None:
     """Return the arguments for a built-in function in their order, with the defaults that it needs; None if it lacks one of the names."""
     arguments = [*call.arguments[:-1], exp.Variadic(this=copy_of(call.arguments[-1]))] if call.is_variadic else list(call.arguments)
     function = call.parts[-1]
@@ -142,7 +142,7 @@ class AlreadyBound(exp.Expression, exp.Func):
         return value
 
 
-def standing_for(bound: Scalar) -> exp.Expr:
+def as_parsed(bound: Scalar) -> exp.Expr:
     """Return a parsed node that is bound as a given value."""
     return AlreadyBound(this=bound)
 

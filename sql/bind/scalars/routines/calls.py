@@ -16,10 +16,10 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import BindContext, Binder
-from dsdb.sql.bind.scalars.coerce import coerce, in_order_of, is_text_list
+from dsdb.sql.bind.scalars.coerce import coerce, in_collation, is_text_list
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
-from dsdb.sql.bind.scalars.routines.arguments import ARGUMENT_NAMES, WrittenCall, by_position, call_in, standing_for, written_call
-from dsdb.sql.bind.scalars.routines.polymorphism import choice_for, is_polymorphic, item_type
+from dsdb.sql.bind.scalars.routines.arguments import ARGUMENT_NAMES, ParsedCall, as_parsed, by_position, call_in, parsed_call
+from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, is_polymorphic, item_type
 from dsdb.sql.bind.scalars.routines.resolution import Candidate, call_text, choose_candidate, no_such_routine, parameters
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.stored.reading import default_tree
@@ -52,18 +52,18 @@ _IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid"})
 """Built-in functions that PostgreSQL also has outside pg_catalog."""
 
 
-class Resolved(NamedTuple):
+class ResolvedCall(NamedTuple):
     """A call of a user's routine, with a bound value for each of its inputs."""
 
     call: RoutineCall
     arguments: list[Scalar]
 
 
-def resolve_call(node: exp.Expr, binder: Binder, *, is_procedure: bool = False) -> Resolved:
+def resolve_call(node: exp.Expr, binder: Binder, *, is_procedure: bool = False) -> ResolvedCall:
     """Resolve a parsed call, with or without a schema, that only a user's routine can match.  Raises SqlErrors."""
-    written = written_call(call_in(node) or node)
+    written = parsed_call(call_in(node) or node)
     resolved = _resolve(written, routines_for(written.node, binder.context), binder, has_built_in=False, is_procedure=is_procedure)
-    assert isinstance(resolved, Resolved), "no built-in function was among the candidates"
+    assert isinstance(resolved, ResolvedCall), "no built-in function was among the candidates"
     return resolved
 
 
@@ -73,17 +73,17 @@ def routines_for(node: exp.Expr, context: BindContext) -> Sequence[RoutineDescri
     if (number := routine_id_of(node)) is not None:
         found = None if names is None else names.catalog.routine_by_id(number)
         # A check of the whole cluster binds the stored texts of other databases.
-        if names is None or found is None or (found.database_id != names.database_id and not _is_marked(node)):
+        if names is None or found is None or (found.database_id != names.database_id and not _skips_search_path(node)):
             raise UndefinedObjectError(f"function {number}, which a stored expression uses, does not exist")
         return (found,)
-    if names is None or _is_marked(node):
+    if names is None or _skips_search_path(node):
         return ()
     if len(parts) > 1 and not context.has_schema(parts[-2]):
         raise InvalidSchemaNameError(f'schema "{parts[-2]}" does not exist', position=position_of(node.parent))
     return names.routines(parts)
 
 
-def _is_marked(node: exp.Expr) -> bool:
+def _skips_search_path(node: exp.Expr) -> bool:
     """Tell whether a call has the schema pg_catalog, or stands in a stored text."""
     return isinstance(node, CatalogCall) or IS_BUILT_IN.is_on(node)
 
@@ -93,7 +93,7 @@ def may_return_set(node: exp.Expr, context: BindContext) -> bool:
     return isinstance(node, exp.Anonymous) and any(each.returns_set for each in routines_for(node, context))
 
 
-def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str], bool]) -> Resolved | list[exp.Expr]:
+def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str], bool]) -> ResolvedCall | list[exp.Expr]:
     """Resolve the call of a function.  For a built-in one, return its parsed arguments by position.  Raises SqlErrors."""
     routines, parts = routines_for(node, binder.context), dotted_name(node)
     is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts[-1] in _IN_ANY_SCHEMA
@@ -106,8 +106,8 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
     modified = next((each for each in node.expressions if isinstance(each, exp.Distinct | exp.Order | exp.Star)), None)
     has_built_in = is_plain and is_built_in(parts[-1])
     if modified is None or any(each.aggregate is not None for each in routines):
-        found = _resolve(written_call(node), routines, binder, has_built_in=has_built_in, is_procedure=False)
-        if not isinstance(found, Resolved):
+        found = _resolve(parsed_call(node), routines, binder, has_built_in=has_built_in, is_procedure=False)
+        if not isinstance(found, ResolvedCall):
             # An aggregate binds its arguments again, in a context without aggregates.
             return list(node.expressions) if modified is not None or is_aggregate_name(parts[-1]) else found
         if modified is None or found.call.routine.aggregate is not None:
@@ -119,8 +119,8 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
 
 
 def _resolve(
-    written: WrittenCall, routines: Sequence[RoutineDescriptor], binder: Binder, *, has_built_in: bool, is_procedure: bool
-) -> Resolved | list[exp.Expr]:
+    written: ParsedCall, routines: Sequence[RoutineDescriptor], binder: Binder, *, has_built_in: bool, is_procedure: bool
+) -> ResolvedCall | list[exp.Expr]:
     names, kind = binder.context.names, "procedure" if is_procedure else "function"
     if has_built_in and not routines and (arguments := by_position(written)) is not None:
         return arguments
@@ -138,7 +138,7 @@ def _resolve(
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
     if chosen.routine is None:
         # Binding an argument with calls again would double the work at each level.
-        kept = [standing_for(value) if find(node, exp.Anonymous, exp.Query) else node for node, value in zip(written.arguments, bound)]
+        kept = [as_parsed(value) if find(node, exp.Anonymous, exp.Query) else node for node, value in zip(written.arguments, bound)]
         if (arguments := by_position(written._replace(arguments=tuple(kept)))) is None:
             raise no_such_routine(written, given, kind)
         return arguments
@@ -150,10 +150,10 @@ def _resolve(
     return _fitted(chosen.routine, chosen, bound, binder)
 
 
-def _note_call(written: WrittenCall, routine: RoutineDescriptor, context: BindContext) -> None:
+def _note_call(written: ParsedCall, routine: RoutineDescriptor, context: BindContext) -> None:
     """Check that a routine may be called, and note it for the plan or for the text that is going to be stored."""
     notes, access = current_notes(), context.access
-    if access is not None and len(written.parts) > 1 and not _is_marked(written.node):
+    if access is not None and len(written.parts) > 1 and not _skips_search_path(written.node):
         access.check_schema(routine)
     # As in PostgreSQL, the users of a definition need the right, and not its author.
     if access is not None and notes is None:
@@ -168,17 +168,17 @@ def _note_call(written: WrittenCall, routine: RoutineDescriptor, context: BindCo
     context.called.append(routine)
 
 
-def resolved_by_position(routine: RoutineDescriptor, bound: Sequence[Scalar], binder: Binder) -> Resolved:
+def resolved_by_position(routine: RoutineDescriptor, bound: Sequence[Scalar], binder: Binder) -> ResolvedCall:
     """Resolve the call of a known function with a bound value for each input.  Raises SqlErrors."""
     return _fitted(routine, Candidate(routine, tuple([each.type for each in routine.inputs]), tuple(range(len(bound)))), bound, binder)
 
 
-def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[Scalar], binder: Binder) -> Resolved:
+def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[Scalar], binder: Binder) -> ResolvedCall:
     """Add the defaults, decide the polymorphic types, and convert the arguments."""
     wanted = parameters(routine)
     omitted = [at for at in range(len(wanted)) if at not in chosen.places]
     values = [*bound, *[_default(wanted[at].default, binder) for at in omitted]]
-    choice = choice_for([*chosen.types, *[wanted[at].type for at in omitted]], list(map(type_of, values)))
+    choice = actual_types([*chosen.types, *[wanted[at].type for at in omitted]], list(map(type_of, values)))
     if choice is None:
         raise DatatypeMismatchError("arguments declared with polymorphic types are not all alike")
     arguments = []
@@ -194,16 +194,16 @@ def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[Scala
     # A parameter of the type `record` has the fields of its value.
     types = [(next(inputs) if each.is_input else None, choice.actual(each.type)) for each in routine.arguments]
     actual = tuple([value.type if value is not None and type_ == RECORD else type_ for value, type_ in types])
-    resolved = Resolved(RoutineCall(routine, actual, choice.actual(routine.result)), arguments)
+    resolved = ResolvedCall(RoutineCall(routine, actual, choice.actual(routine.result)), arguments)
     return _with_collation(resolved) if has_collation(arguments) else resolved
 
 
-def _with_collation(resolved: Resolved) -> Resolved:
+def _with_collation(resolved: ResolvedCall) -> ResolvedCall:
     """Give the inputs and the result of a call the collation of its arguments.  Raises CollationMismatchError."""
     call, collation = resolved.call, common_collation(resolved.arguments)
     types = [type_.with_collation(collation) if each.is_input else type_ for each, type_ in zip(call.routine.arguments, call.types)]
     collated = RoutineCall(call.routine, tuple(types), call.result.with_collation(collation))
-    return Resolved(collated, in_order_of(collation, resolved.arguments))
+    return ResolvedCall(collated, in_collation(collation, resolved.arguments))
 
 
 def as_argument(value: Scalar, type_: SqlType) -> Scalar:
@@ -218,7 +218,7 @@ def _default(text: str | None, binder: Binder) -> Scalar:
     return binder.bind(default_tree(text, binder.context.names))
 
 
-def call_node(resolved: Resolved, context: BindContext, position: int | None, *, is_set: bool = False) -> Call:
+def call_node(resolved: ResolvedCall, context: BindContext, position: int | None, *, is_set: bool = False) -> Call:
     """Make the node that the row executor awaits.  is_set: it is a set-returning call, with one value if the function returns no set."""
     routine = resolved.call.routine
     if routine.aggregate is not None:

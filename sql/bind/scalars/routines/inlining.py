@@ -20,12 +20,12 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, ScopeColumn
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
-from dsdb.sql.bind.scalars.routines.arguments import standing_for
+from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.scalars.routines.bodies import input_named, is_star_of_input, result_form
-from dsdb.sql.bind.scalars.routines.calls import Resolved, call_node
+from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, call_node
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import in_formats
-from dsdb.sql.bind.stored.reading import body_statements, with_present_types
+from dsdb.sql.bind.stored.reading import body_statements, with_current_types
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
@@ -80,7 +80,7 @@ class _NoColumns:
         return None
 
 
-def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) -> Scalar:
+def bind_routine_call(resolved: ResolvedCall, binder: Binder, position: int | None) -> Scalar:
     """Bind a resolved call in an expression: as its body if that is a simple expression, else as a node that is awaited."""
     routine = resolved.call.routine
     query = None if routine.returns_set else simple_query(routine, binder.context.names)
@@ -118,7 +118,7 @@ def simple_query(routine: RoutineDescriptor, names: Names | None) -> exp.Expr | 
     if around is not None and (routine.routine_id in around.ids or len(around.ids) >= DEPTH_MAX or around.count >= CALLS_MAX):
         return None
     tree = _only_query(routine.body, routine.references if routine.is_standard_body else None)
-    return None if tree is None else with_present_types(tree, names)
+    return None if tree is None else with_current_types(tree, names)
 
 
 @lru_cache(1_024)
@@ -147,7 +147,7 @@ def inlining(routine: RoutineDescriptor) -> Iterator[None]:
         _inlined.reset(token)
 
 
-def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[int]]:
+def with_arguments(body: exp.Expr, resolved: ResolvedCall) -> tuple[exp.Expr, list[int]]:
     """Copy a parsed body with the bound arguments in it.  Also return how often it may use each.  Raises UndefinedParameterError."""
     root, uses = exp.Paren(this=copy_of(body)), [0] * len(resolved.arguments)
     types = [type_ for each, type_ in zip(resolved.call.routine.arguments, resolved.call.types) if each.is_input]
@@ -162,10 +162,10 @@ def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[i
         value = of_type(resolved.arguments[found.place], types[found.place])
         value = value if found.field is None else field_of(value, found.field)
         if isinstance(node, exp.Parameter):
-            node.replace(standing_for(value))
+            node.replace(as_parsed(value))
         elif node.is_star:
             uses[found.place] += 1
-            node.replace(exp.Dot(this=exp.Paren(this=standing_for(value)), expression=exp.Star()))
+            node.replace(exp.Dot(this=exp.Paren(this=as_parsed(value)), expression=exp.Star()))
         else:
             VARIABLE.set(node, (value, "use_column"))
     return root.this.pop(), uses
@@ -181,7 +181,7 @@ def _is_expression(query: exp.Select) -> bool:
     return not has_clauses and len(query.expressions) == 1 and find(query.expressions[0], exp.Query, exp.Window) is None
 
 
-def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> Scalar | None:
+def _bound_expression(body: exp.Expr, resolved: ResolvedCall, binder: Binder) -> Scalar | None:
     """Bind a body that is one expression; None if it would differ from a call.  Raises SqlErrors."""
     called, arguments = resolved
     tree, uses = with_arguments(body, resolved)
@@ -193,7 +193,7 @@ def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> Sca
         context.find_type = context.names.type
     # IMMUTABLE is its author's word that the time zone does not matter.
     with in_formats(DEFAULT_FORMATS) if context.is_fixed and called.routine.volatility == "i" else nullcontext():
-        value = Binder(_NoColumns(), context).bind(tree)
+        value = Binder(_NoColumns(), context, binder.bind_user_operator).bind(tree)
     value = coerce(value, TEXT) if is_unknown(value) else value
     if result_form(called, [value.type]).is_row:
         return None

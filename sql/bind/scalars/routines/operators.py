@@ -15,11 +15,11 @@ from collections.abc import Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
-from dsdb.sql.bind.scalars.binder import OVERLOADING, Binder, rule
+from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import coerce, is_text_list, is_unknown
-from dsdb.sql.bind.scalars.routines.arguments import standing_for
+from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.scalars.routines.calls import as_argument
-from dsdb.sql.bind.scalars.routines.polymorphism import choice_for
+from dsdb.sql.bind.scalars.routines.polymorphism import actual_types
 from dsdb.sql.bind.scalars.routines.references import bind_reference, reduction_node
 from dsdb.sql.bind.scalars.routines.resolution import accepts, choose_operator
 from dsdb.sql.bind.stored.notes import current_notes
@@ -43,8 +43,8 @@ LISTED_ITEMS_MAX = 100
 """ANY and ALL of a longer array are reduced, even if it is written out."""
 
 
-def _bind_overloaded(node: exp.Expr, binder: Binder) -> Scalar | None:
-    """Bind a spelled node; None if it means only built-in operators.  Raises SqlErrors."""
+def bind_user_operator(node: exp.Expr, binder: Binder) -> Scalar | None:
+    """Bind an operator that the search path resolves; None if it is a built-in one.  Raises SqlErrors."""
     spelling, context = SPELLING.of(node), binder.context
     if spelling.schema is not None and not context.has_schema(spelling.schema):
         raise InvalidSchemaNameError(f'schema "{spelling.schema}" does not exist', position=position_of(node))
@@ -63,9 +63,6 @@ def _bind_overloaded(node: exp.Expr, binder: Binder) -> Scalar | None:
     if (notes := current_notes()) is not None and (position := own_position(node)) is not None:
         notes.operators[position] = operator
     return _bind_operation(operator, operation, binder)
-
-
-OVERLOADING.append(_bind_overloaded)
 
 
 @rule(UserOperator)
@@ -91,7 +88,7 @@ def _bind_implied(node: exp.Expr, symbols: Sequence[str], binder: Binder) -> Sca
     if (notes := current_notes()) is not None:
         notes.implied.add(own_position(node))
     values = {id(each) for operation in operations if operation.quantifier is None for each in operation[:2]}
-    return binder.bind(written_out(node, lambda part: standing_for(binder.bind_ahead(part)) if id(part) in values else copy_of(part)))
+    return binder.bind(written_out(node, lambda part: as_parsed(binder.bind_ahead(part)) if id(part) in values else copy_of(part)))
 
 
 def _chosen(
@@ -141,7 +138,7 @@ def _bind_operation(operator: OperatorDescriptor, operation: Operation, binder: 
 
 
 def _operand_types(operator: OperatorDescriptor, given: Sequence[SqlType]) -> list[SqlType]:
-    choice = choice_for(operator.operands, given)
+    choice = actual_types(operator.operands, given)
     if choice is None:
         raise DatatypeMismatchError("arguments declared with polymorphic types are not all alike")
     return list(map(choice.actual, operator.operands))

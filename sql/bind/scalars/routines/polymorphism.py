@@ -53,7 +53,7 @@ def in_family_of(member: SqlType, type_: SqlType) -> SqlType:
 def example_of(type_: SqlType) -> SqlType:
     """Return a type that may stand for a polymorphic one while a body is checked; any other type as it is."""
     return (
-        Choice(INT, INT, RANGE_FAMILIES[0], RANGE_FAMILIES[0]).actual(type_)
+        ActualTypes(INT, INT, RANGE_FAMILIES[0], RANGE_FAMILIES[0]).actual(type_)
         if type_.name in _RANGES | _ARRAYS
         else INT
         if is_polymorphic(type_)
@@ -67,7 +67,7 @@ def identity(type_: SqlType) -> tuple[object, ...]:
     return type_.name, type_.element and identity(type_.element), 0 if named is None else named.type_id
 
 
-class Choice(NamedTuple):
+class ActualTypes(NamedTuple):
     """The type of the single values of each family, and that of its ranges; None if no argument decides it."""
 
     simple: SqlType | None
@@ -100,7 +100,7 @@ class Choice(NamedTuple):
         return array_of(found) if declared.name in _ARRAYS else found
 
 
-def choice_for(declared: Sequence[SqlType], given: Sequence[SqlType]) -> Choice | None:
+def actual_types(declared: Sequence[SqlType], given: Sequence[SqlType]) -> ActualTypes | None:
     """Return what the polymorphic ones of some types stand for; None if the given types do not agree with them."""
     simple, compatible = list[SqlType](), list[SqlType]()
     ranges: dict[bool, RangeFamily] = {}
@@ -120,7 +120,7 @@ def choice_for(declared: Sequence[SqlType], given: Sequence[SqlType]) -> Choice 
         common = None if names.isdisjoint(_COMPATIBLE) else common_type(compatible).plain
     except DatatypeMismatchError:
         return None
-    choice = Choice(simple[0] if simple else None, common, ranges.get(True), ranges.get(False))
+    choice = ActualTypes(simple[0] if simple else None, common, ranges.get(True), ranges.get(False))
     if choice.compatible_ranges is not None and choice.compatible_ranges.subtype != common:
         return None
     if len(set(map(identity, simple))) > 1 or (TypeName.ANYENUM in names and (choice.simple is None or choice.simple.labels is None)):

@@ -13,10 +13,10 @@ from sqlglot import exp
 
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
-from dsdb.sql.bind.scalars.routines.arguments import standing_for
+from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.scalars.routines.calls import resolved_by_position
 from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
-from dsdb.sql.bind.scalars.routines.polymorphism import choice_for, example_of, identity, in_family_of, is_polymorphic
+from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, example_of, identity, in_family_of, is_polymorphic
 from dsdb.sql.bind.scalars.routines.resolution import accepts, signature_type
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
@@ -91,14 +91,14 @@ def _takes(declared: Sequence[SqlType], given: Sequence[SqlType]) -> bool:
     if len(declared) != len(given):
         return False
     is_each = all(wanted == UNKNOWN or is_polymorphic(wanted) or is_passed_as(type_, wanted) for wanted, type_ in zip(declared, given))
-    return list(declared) == list(given) or (is_each and choice_for(declared, list(map(example_of, given))) is not None)
+    return list(declared) == list(given) or (is_each and actual_types(declared, list(map(example_of, given))) is not None)
 
 
 def _result(declared: Sequence[SqlType], result: SqlType, given: Sequence[SqlType]) -> SqlType:
     undecided = [type_ for wanted, type_ in zip(declared, given) if is_polymorphic(wanted) and is_polymorphic(type_)]
     if undecided:
         return result if list(declared) == list(given) else in_family_of(undecided[0], result)
-    choice = choice_for(declared, given)
+    choice = actual_types(declared, given)
     assert choice is not None, "the function takes these types"
     return choice.actual(result)
 
@@ -122,7 +122,7 @@ def bind_reference(reference: FunctionReference, arguments: Sequence[Scalar], bi
     """Bind a call with bound arguments.  access: of the role that must be allowed to execute the function.  Raises SqlErrors."""
     routine = referenced_routine(reference, binder.context.names)
     if routine is None:
-        return binder.bind(CatalogCall(this=reference.built_in_name, expressions=list(map(standing_for, arguments))))
+        return binder.bind(CatalogCall(this=reference.built_in_name, expressions=list(map(as_parsed, arguments))))
     if access is not None:
         access.check_reached(routine, Right.EXECUTE)
     binder.context.called.append(routine)
@@ -140,7 +140,7 @@ def bind_operator_function(node: exp.Expr, arguments: list[exp.Expr], binder: Bi
     bound = [each if is_polymorphic(type_) else coerce(each, type_) for each, type_ in zip(bound, wanted)]
     tree = copy_of(_parsed(expression))
     for parameter in list(find_all(tree, exp.Parameter)):
-        parameter.replace(standing_for(bound[int(parameter.name) - 1]))
+        parameter.replace(as_parsed(bound[int(parameter.name) - 1]))
     value = binder.bind(tree)
     tested = [each for each in bound if overload.strict and each.is_nullable and not is_unknown(each)]
     if all(is_null_with(value, each.__eq__) for each in tested):

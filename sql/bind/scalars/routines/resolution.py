@@ -11,8 +11,8 @@ from functools import lru_cache
 from itertools import product
 from typing import NamedTuple
 
-from dsdb.sql.bind.scalars.routines.arguments import WrittenCall, by_position
-from dsdb.sql.bind.scalars.routines.polymorphism import choice_for, identity, is_polymorphic, item_type
+from dsdb.sql.bind.scalars.routines.arguments import ParsedCall, by_position
+from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, identity, is_polymorphic, item_type
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
 from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
 from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineArgument, RoutineDescriptor
@@ -87,7 +87,7 @@ def parameters(routine: RoutineDescriptor) -> tuple[RoutineArgument, ...]:
 
 
 def choose_candidate(
-    call: WrittenCall, given: Sequence[SqlType], routines: Sequence[RoutineDescriptor], names: Names, *, has_built_in: bool, kind: str
+    call: ParsedCall, given: Sequence[SqlType], routines: Sequence[RoutineDescriptor], names: Names, *, has_built_in: bool, kind: str
 ) -> Candidate:
     """Choose the routine for some types.  kind: its word in messages.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
     found = [each._replace(rank=_rank(routine, names)) for routine in routines if (each := _candidate(routine, call)) is not None]
@@ -164,13 +164,13 @@ def signature_type(code: str) -> SqlType:
     return _OF_CODES.get(code) or type_of_code(code)
 
 
-def no_such_routine(call: WrittenCall, given: Sequence[SqlType], kind: str) -> UndefinedFunctionError:
+def no_such_routine(call: ParsedCall, given: Sequence[SqlType], kind: str) -> UndefinedFunctionError:
     """Return the error for a call that nothing matches."""
     hint = f"No {kind} matches the given name and argument types. You might need to add explicit type casts."
     return UndefinedFunctionError(f"{kind} {call_text(call, given)} does not exist", hint=hint, position=call.position)
 
 
-def call_text(call: WrittenCall, given: Sequence[SqlType]) -> str:
+def call_text(call: ParsedCall, given: Sequence[SqlType]) -> str:
     """Return a call with the types of its arguments, as messages show it."""
     labels = [""] * call.unnamed + [f"{name} => " for name in call.names]
     return f"{'.'.join(call.parts)}({', '.join(f'{label}{type_.general_name}' for label, type_ in zip(labels, given))})"
@@ -181,7 +181,7 @@ def _rank(routine: RoutineDescriptor | OperatorDescriptor, names: Names) -> int:
     return next((at for at, name in enumerate(names.path) if names.schema_id(name) == home), 0)
 
 
-def _candidate(routine: RoutineDescriptor, call: WrittenCall) -> Candidate | None:
+def _candidate(routine: RoutineDescriptor, call: ParsedCall) -> Candidate | None:
     """Match the arguments of a call with those of a routine, whatever their types are."""
     wanted, count = parameters(routine), len(call.arguments)
     expands = bool(wanted) and wanted[-1].mode is ArgumentMode.VARIADIC and not call.is_variadic
@@ -198,7 +198,7 @@ def _candidate(routine: RoutineDescriptor, call: WrittenCall) -> Candidate | Non
     return Candidate(routine, tuple([wanted[at].type for at in places]), places)
 
 
-def _built_in_signatures(call: WrittenCall) -> Iterator[tuple[SqlType, ...]]:
+def _built_in_signatures(call: ParsedCall) -> Iterator[tuple[SqlType, ...]]:
     """Yield the types that a built-in function takes.  One that the binder builds from others may take any."""
     name, count = call.parts[-1], len(call.arguments)
     if call.names and by_position(call) is None:
@@ -235,7 +235,7 @@ def accepts(declared: Sequence[SqlType], given: Sequence[SqlType]) -> bool:
             return not (type_.fields and type_.fields.type_id and wanted.fields and wanted.fields.type_id)
         return cast_context(type_, wanted) is CastContext.IMPLICIT
 
-    return all(map(converts, given, declared)) and choice_for(declared, given) is not None
+    return all(map(converts, given, declared)) and actual_types(declared, given) is not None
 
 
 def _best(candidates: list[Candidate], given: Sequence[SqlType]) -> list[Candidate]:

@@ -76,7 +76,7 @@ def _bind_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) ->
     return make_call(node.name, [*first, *rest], position_of(node))
 
 
-CONFIGURED_CALLS = {
+SEARCH_CALLS = {
     CONFIGURATION_CALL: lambda _, arguments, binder: _bind_configuration(arguments[0], binder),
     **{name: _bind_call for name, overloads in BY_NAME.items() if any(each.arguments[:1] == ("regconfig",) for each in overloads)},
 }

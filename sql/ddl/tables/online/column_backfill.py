@@ -18,7 +18,7 @@ from functools import partial
 import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_generated, compile_default
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_generated, compile_default
 from dsdb.sql.ddl.tables.online import chunks
 from dsdb.sql.ddl.tables.online.chunks import (
     ChunkRunner,
@@ -52,7 +52,7 @@ STEP_BYTES = 1 << 20
 class ColumnBackfill:
     """Fills one column."""
 
-    def __init__(self, target: Target, column_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
+    def __init__(self, target: WriteTarget, column_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
         self._rows = target.rows
         self._services = services
         self._runner = runner

@@ -18,7 +18,7 @@ from functools import partial
 import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, in_thread, read_rows, read_span, write_singly
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
@@ -39,7 +39,7 @@ CHUNK_BYTES = 8 << 20
 """Arrow data of the entries that one transaction writes: less than a second of work."""
 
 
-async def load_index(target: Target, index_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
+async def load_index(target: WriteTarget, index_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
     """Write the entries of all rows.  In a block the index is complete then.
 
     Raises UniqueViolationError there, and PortError, DiskFullError.
@@ -65,7 +65,9 @@ def _size(ordered: Ordered) -> int:
     return sum(column.nbytes for column in ordered.columns)
 
 
-async def _sorted_entries(entries: IndexEntries, target: Target, services: Services, runner: ChunkRunner) -> AsyncGenerator[Ordered, None]:
+async def _sorted_entries(
+    entries: IndexEntries, target: WriteTarget, services: Services, runner: ChunkRunner
+) -> AsyncGenerator[Ordered, None]:
     """Yield the entries of all rows in key order, some at a time, after all have been read."""
     rows, txn, is_online = entries.rows, runner.reader(), not runner.is_block
     gathered, count, size, runs = list[pa.RecordBatch](), 0, 0, None
@@ -92,7 +94,7 @@ async def _sorted_entries(entries: IndexEntries, target: Target, services: Servi
 
 
 def read_entries(
-    entries: IndexEntries, target: Target, span: Span, services: Services, txn: Transaction
+    entries: IndexEntries, target: WriteTarget, span: Span, services: Services, txn: Transaction
 ) -> AsyncGenerator[pa.RecordBatch, None]:
     """Yield the entries that the rows of a span should have."""
     return _entries_of(entries, read_span(target.rows, entries.inputs, span, services, txn))

@@ -21,7 +21,7 @@ import numpy.typing as npt
 import trio
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.ddl.tables.online.index_backfill import read_entries
 from dsdb.sql.ports.transactions import Transaction
@@ -54,7 +54,7 @@ class Difference(NamedTuple):
     problem: str
 
 
-async def compare_indexes(target: Target, binder: StatementBinder, services: Services, txn: Transaction) -> list[Difference]:
+async def compare_indexes(target: WriteTarget, binder: StatementBinder, services: Services, txn: Transaction) -> list[Difference]:
     """Compare all indexes of a table that queries may use.  Return the first differences of each, by key.  Raises PortError.
 
     txn: reads rows and entries.
@@ -69,7 +69,7 @@ async def compare_indexes(target: Target, binder: StatementBinder, services: Ser
 class _Comparison:
     """Compares one index with its table."""
 
-    def __init__(self, entries: IndexEntries, target: Target, services: Services, txn: Transaction) -> None:
+    def __init__(self, entries: IndexEntries, target: WriteTarget, services: Services, txn: Transaction) -> None:
         self._entries = entries
         self._target = target
         self._services = services

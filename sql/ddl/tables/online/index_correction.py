@@ -24,7 +24,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, ChunkSize, write_chunk
 from dsdb.sql.ddl.tables.online.index_backfill import read_entries
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
@@ -58,7 +58,7 @@ _HASHED = {Kind.INT: "CAST({} AS BIGINT)", **dict.fromkeys((Kind.DATE, Kind.TIME
 U = TypeVar("U")
 
 
-async def correct_index(target: Target, index_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
+async def correct_index(target: WriteTarget, index_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
     """Add missing entries, and remove and replace wrong ones.  Raises UniqueViolationError, PortError."""
     index = target.table.index(index_id)
     assert index is not None, "an index of the table"
@@ -76,7 +76,7 @@ async def correct_index(target: Target, index_id: int, binder: StatementBinder, 
 
 
 class _Correction:
-    def __init__(self, entries: IndexEntries, target: Target, services: Services) -> None:
+    def __init__(self, entries: IndexEntries, target: WriteTarget, services: Services) -> None:
         self._entries = entries
         self._target = target
         self._services = services

@@ -340,7 +340,7 @@ class OnlineChange:
         try:
             whole = table.pending[0].whole
             if whole is None:
-                binder = StatementBinder(catalog, _owners_session(table, database.name, catalog), (), 0).as_root()
+                binder = StatementBinder(catalog, _owners_session(table, database.name, catalog), self._services.compile_call).as_root()
                 runner = OnlineChunks(self._services, is_due, self._note, self._job.began_us)
                 await TableWork(table, binder, self._services, runner).do(work)
                 return

@@ -15,7 +15,7 @@ from itertools import chain
 import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.transition import Work, WorkKind
@@ -48,7 +48,7 @@ class TableWork:
         self._binder = binder
         self._services = services
         self._runner = runner
-        self._target = Target(table, binder.database.name)
+        self._target = WriteTarget(table, binder.database.name)
 
     async def do(self, work: Work) -> None:
         """Do one piece of work.  Raises SqlErrors about the first row that is wrong, PortError."""
