@@ -22,8 +22,8 @@ from tests import forked, kept_databases
 
 # Without this, the client of S3 would ask a cloud's metadata service for its region and keys.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-# With the default of 700, workers spend a twentieth of their time collecting garbage.
-gc.set_threshold(20_000)
+# Most objects of a test die before so many are alive.  With 20,000, collections still take a twentieth of the time.
+gc.set_threshold(200_000)
 # Forked nodes start in a tenth of the time, and those of this process in a quarter.
 forked.install()
 kept_databases.install()
@@ -103,6 +103,12 @@ def stop_embedded_nodes() -> Iterator[None]:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: next((place for place, folder in enumerate(FIRST) if item.nodeid.startswith(folder)), len(FIRST)))
+
+
+def pytest_collection_finish() -> None:
+    """Hide the 600,000 objects of modules and tests from the garbage collector, which needs half a second to visit them."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -5,7 +5,6 @@ Each rule is a function that yields faults: where, what, and how to mend it.  `t
 
 import ast
 import fnmatch
-import gc
 import graphlib
 import re
 import sys
@@ -227,8 +226,6 @@ Rule = Callable[[Tree], Iterator[Fault]]
 def read_tree(root: Path) -> Tree:
     """Read every Python file of dsdb/, sql/, storage/ (by their real folders), tests/ and bench/."""
     sources = []
-    # The garbage collector would scan a million nodes repeatedly, and free none.
-    gc.disable()
     for room in ("dsdb", "sql", "storage", "tests", "bench"):
         for path in sorted((root / room).rglob("*.py")):
             name = path.relative_to(root).as_posix()
@@ -238,10 +235,22 @@ def read_tree(root: Path) -> Tree:
             module = f"dsdb.{module}" if room in ("sql", "storage") else module
             text = path.read_text()
             syntax = ast.parse(text, name)
-            nodes = list(ast.walk(syntax)) if room in ("dsdb", "sql", "storage") else []
+            nodes = nodes_of(syntax) if room in ("dsdb", "sql", "storage") else []
             sources.append(Source(name, module, text.splitlines(), syntax, nodes, list(imports_of(syntax.body))))
-    gc.enable()
     return Tree(root, sources)
+
+
+def nodes_of(root: ast.AST) -> list[ast.AST]:
+    """Return the nodes of `ast.walk` without the marks Load, Store and Del, in a third of its time."""
+    nodes = [root]
+    for node in nodes:
+        for name in node._fields:
+            part = getattr(node, name, None)
+            if type(part) is list:
+                nodes += [each for each in part if isinstance(each, ast.AST)]
+            elif name != "ctx" and isinstance(part, ast.AST):
+                nodes.append(part)
+    return nodes
 
 
 def floor_of(module: str) -> tuple[int, str] | None:
@@ -271,7 +280,7 @@ def imports_of(body: list[ast.stmt], is_early: bool = True) -> Iterator[tuple[as
             else:
                 yield node, node.module or "", is_early
         is_for_types = isinstance(node, ast.If) and isinstance(node.test, ast.Name) and node.test.id == "TYPE_CHECKING"
-        is_late = is_for_types or isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+        is_late = is_for_types or isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))
         for part in ("body", "handlers", "cases", "orelse", "finalbody"):
             yield from imports_of(getattr(node, part, []), is_early and not is_late)
 
@@ -430,7 +439,7 @@ def files_are_short(tree: Tree) -> Iterator[Fault]:
             continue
         found = [(source.path, 1, len(source.lines), MODULE_LINES_MAX, "cut the module where its concepts part")]
         for node in source.nodes:
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
                 length = (node.end_lineno or node.lineno) - node.lineno + 1
                 found.append((f"{source.path}:{node.name}", node.lineno, length, FUNCTION_LINES_MAX, "name its steps as functions"))
         for name, line, length, most, do in found:
@@ -447,9 +456,9 @@ def everything_public_has_a_docstring(tree: Tree) -> Iterator[Fault]:
 
     def walk(source: Source, body: list[ast.stmt], where: str) -> Iterator[Fault]:
         for node in body:
-            if isinstance(node, ast.If | ast.Try):
+            if isinstance(node, (ast.If, ast.Try)):
                 yield from walk(source, node.body + node.orelse, where)
-            if not isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) or node.name.startswith("_"):
+            if not isinstance(node, (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)) or node.name.startswith("_"):
                 continue
             decorators = {ast.unparse(decorator).rpartition(".")[2] for decorator in node.decorator_list}
             if not (ast.get_docstring(node) or "").strip() and not decorators & {"overload", "override", "setter"}:
@@ -485,7 +494,7 @@ def errors_are_ascii(tree: Tree) -> Iterator[Fault]:
     for source in tree.sources:
         for node in source.nodes if source.module.startswith(("dsdb.sql.", "dsdb.session.")) else ():
             is_message = isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id.endswith(("Error", "Notice"))
-            if is_message and any(isinstance(part, ast.Constant) and not str(part.value).isascii() for part in ast.walk(node)):
+            if is_message and any(isinstance(part, ast.Constant) and not str(part.value).isascii() for part in nodes_of(node)):
                 yield source.fault(node, "a message that is not ASCII", 'write "..." for an omission')
 
 
@@ -505,7 +514,7 @@ def readers_know_only_ascii(tree: Tree) -> Iterator[Fault]:
     for source in tree.sources:
         if not source.path.startswith(READERS) or source.path.startswith(UNICODE_READERS):
             continue
-        functions = [node for node in source.nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)]
+        functions = [node for node in source.nodes if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda))]
         for node in source.nodes:
             if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
                 continue
@@ -536,7 +545,7 @@ def errors_are_caught_by_name(tree: Tree) -> Iterator[Fault]:
             caught = ast.unparse(node.type) if node.type else "BaseException"
             if not re.search(r"\b(Base)?Exception\b", caught):
                 continue
-            if "BaseException" in caught and any(isinstance(inner, ast.Raise) for inner in ast.walk(node)):
+            if "BaseException" in caught and any(isinstance(inner, ast.Raise) for inner in nodes_of(node)):
                 continue
             if not ROOT_COMMENT.search(_comment_at(source, node.lineno)):
                 do = "catch what can happen by name, or say in a comment of which task it is the root"
@@ -576,7 +585,7 @@ def pauses_read_snapshots(tree: Tree) -> Iterator[Fault]:
     advice = "read `context.snapshot()`, or read in a function that does not await"
     for source in tree.sources:
         for function in source.nodes if source.module.startswith("dsdb.store") else ():
-            nodes = list(ast.walk(function)) if isinstance(function, ast.AsyncFunctionDef) else []
+            nodes = nodes_of(function) if isinstance(function, ast.AsyncFunctionDef) else []
             if not any(isinstance(node, ast.Await) for node in nodes):
                 continue
             harmless = [node.value for node in nodes if isinstance(node, ast.Attribute) and node.attr in _NO_READS]
@@ -602,10 +611,10 @@ def _unordered_loops(source: Source) -> Iterator[Fault]:
     attributes = {ast.unparse(node.target) for node in annotated if _says_set(node.annotation) and isinstance(node.target, ast.Attribute)}
     scopes: dict[int, set[str]] = {}
     for function in source.nodes:
-        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
-            arguments = [node for node in ast.walk(function.args) if isinstance(node, ast.arg)]
+        if isinstance(function, (ast.FunctionDef, ast.AsyncFunctionDef)):
+            arguments = [node for node in nodes_of(function.args) if isinstance(node, ast.arg)]
             names = {argument.arg for argument in arguments if _says_set(argument.annotation)}
-            within = list(ast.walk(function))
+            within = nodes_of(function)
             for node in within:
                 if isinstance(node, ast.AnnAssign) and _says_set(node.annotation):
                     names.add(spelled(node.target))
@@ -622,9 +631,9 @@ def _unordered_loops(source: Source) -> Iterator[Fault]:
         taken: list[ast.expr] = []
         if isinstance(node, ast.For):
             taken = [node.iter]
-        elif isinstance(node, ast.ListComp | ast.DictComp | ast.GeneratorExp) and id(node) not in excused:
+        elif isinstance(node, (ast.ListComp, ast.DictComp, ast.GeneratorExp)) and id(node) not in excused:
             taken = [generator.iter for generator in node.generators]
-        elif isinstance(node, ast.Call) and id(node) not in excused and spelled(node.func) in ("list", "tuple", "enumerate"):
+        elif isinstance(node, ast.Call) and id(node) not in excused and getattr(node.func, "id", "") in ("list", "tuple", "enumerate"):
             taken = node.args[:1]
         for iterated in taken:
             if _is_set(iterated, scopes.get(id(node), set()) | attributes):
@@ -639,7 +648,10 @@ def spelled(node: ast.expr) -> str:
 
 
 def _says_set(annotation: ast.expr | None) -> bool:
-    return annotation is not None and re.match(r"(frozen)?set\b", ast.unparse(annotation)) is not None
+    """Tell whether an annotation begins with `set` or `frozenset`."""
+    while isinstance(annotation, (ast.Subscript, ast.BinOp)):
+        annotation = annotation.value if isinstance(annotation, ast.Subscript) else annotation.left
+    return isinstance(annotation, ast.Name) and annotation.id in ("set", "frozenset")
 
 
 def _is_set(node: ast.expr, names: set[str]) -> bool:
@@ -647,11 +659,13 @@ def _is_set(node: ast.expr, names: set[str]) -> bool:
         return _is_set(node.left, names) or _is_set(node.right, names)
     if isinstance(node, ast.Call):
         return isinstance(node.func, ast.Name) and node.func.id in ("set", "frozenset")
-    return isinstance(node, ast.Set | ast.SetComp) or (isinstance(node, ast.Name | ast.Attribute) and spelled(node) in names)
+    return isinstance(node, (ast.Set, ast.SetComp)) or (isinstance(node, (ast.Name, ast.Attribute)) and spelled(node) in names)
 
 
-UNFINISHED = re.compile(r"\b(TO" + r"DO|FIX" + r"ME|XX" + r"X)\b")
-MACHINE_PATH = re.compile(r"(?<![\w.])/(work|home|root|Users)/\w")
+UNFINISHED_WORDS = ("TO" + "DO", "FIX" + "ME", "XX" + "X")
+UNFINISHED = re.compile(rf"\b({'|'.join(UNFINISHED_WORDS)})\b")
+MACHINE_PATH = re.compile(r"/(?<![\w.]/)(work|home|root|Users)/\w")
+"""It begins with a literal, which makes its search much faster."""
 TEXT_SUFFIXES = {".py", ".md", ".toml", ".txt", ".sql", ".test", ".yml", ".yaml", ""}
 
 
@@ -664,7 +678,7 @@ def text_is_finished(tree: Tree) -> Iterator[Fault]:
                 continue
             name = path.relative_to(tree.root).as_posix()
             text = path.read_text(errors="replace")
-            if not UNFINISHED.search(text) and not MACHINE_PATH.search(text):
+            if not any(word in text for word in UNFINISHED_WORDS) and not MACHINE_PATH.search(text):
                 continue
             for number, line in enumerate(text.splitlines(), 1):
                 if found := UNFINISHED.search(line):

@@ -4,7 +4,6 @@ import gc
 import subprocess
 import sys
 import textwrap
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -49,14 +48,19 @@ from tests.house_rules import (
 
 
 @pytest.fixture(scope="module")
-def house() -> Iterator[Tree]:
-    tree = read_tree(ROOT)
+def house() -> Tree:
+    # The garbage collector would scan a million nodes repeatedly, and free none.  They have no cycles, so they may stay frozen.
+    gc.collect()
+    gc.disable()
+    try:
+        tree = read_tree(ROOT)
+        gc.freeze()
+    finally:
+        gc.enable()
     assert len([source for source in tree.sources if source.is_product]) > 100, "the walk does not find the product"
     rooms = {source.module.split(".")[1] for source in tree.sources if source.module.startswith("dsdb.")}
     assert rooms >= {"sql", "storage", "raft", "node"}
-    gc.freeze()
-    yield tree
-    gc.unfreeze()
+    return tree
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)

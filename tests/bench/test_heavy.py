@@ -24,8 +24,8 @@ def test_the_event_loop_keeps_running_beside_heavy_statements() -> None:
 
     watch, made = StepWatch(), forms(scale=0.2)
     # Otherwise a step could include the garbage collection of earlier tests' objects.
+    gc.collect()
     gc.freeze()
     trio.run(measure, {name: made[name] for name in TRIED}, note, watch, instruments=[watch])
-    gc.unfreeze()
     assert not errors
     assert not long_steps

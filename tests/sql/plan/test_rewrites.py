@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from dsdb.sql.bind.statements import text_cache
 from dsdb.sql.plan.rewrites import rules
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
@@ -293,10 +294,13 @@ def test_writes_with_contradictions_change_nothing():
     assert [each.splitlines()[-1] for each in trio.run(outputs, "auto", writes)] == ["UPDATE 0", "DELETE 0", "INSERT 0 0"]
 
 
-def answers(executor):
-    found = trio.run(outputs, executor, [*TRAPS, *[query for _, _, query, _ in EFFECTS]])
+QUERIES = [*TRAPS, *[query for _, _, query, _ in EFFECTS]]
+
+
+def answers(executor, queries=QUERIES):
+    found = trio.run(outputs, executor, queries)
     assert not [each for each in found if not each.splitlines()[-1].startswith("SELECT ")]
-    return [sorted(each.splitlines()) for each in found]
+    return {query: sorted(each.splitlines()) for query, each in zip(queries, found)}
 
 
 @pytest.fixture(scope="module")
@@ -307,6 +311,43 @@ def expected():
         return answers("rows")
 
 
+def state_of(context):
+    sources = {name: (list(source.filters), source.policy) for name, source in context.sources.items()}
+    return sources, set(context.materialised)
+
+
+@pytest.fixture(scope="module")
+def affected(expected):
+    """The queries that each rule changes.  All others have the same plan without it."""
+    found, changers = {name: [] for name in NAMES}, set()
+
+    def watched(rule):
+        def apply(node, context):
+            before, result = state_of(context), rule(node, context)
+            if result is not node or state_of(context) != before:
+                changers.add(rule.__name__)
+            return result
+
+        return apply
+
+    def queries():
+        for query in QUERIES:
+            yield query
+            for name in changers:
+                found[name].append(query)
+            changers.clear()
+
+    with pytest.MonkeyPatch.context() as patch:
+        # No query may take the plan of another.
+        patch.setattr(text_cache, "SCANNED_CHARS_MAX", 0)
+        for name in NAMES:
+            patch.setattr(rules, name, watched(getattr(rules, name)))
+        for order in LISTS:
+            patch.setattr(rules, order, [getattr(rules, rule.__name__) for rule in getattr(rules, order)])
+        assert [sorted(each.splitlines()) for each in trio.run(outputs, "rows", queries())] == [expected[query] for query in QUERIES]
+    return found
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("executor", ["rows", "engine"])
 def test_the_rules_change_no_answer(executor, expected):
@@ -315,6 +356,7 @@ def test_the_rules_change_no_answer(executor, expected):
 
 @pytest.mark.parametrize("executor", ["rows", pytest.param("engine", marks=pytest.mark.long)])
 @pytest.mark.parametrize("name", NAMES)
-def test_any_rule_may_be_left_out(name, executor, expected, monkeypatch):
+def test_any_rule_may_be_left_out(name, executor, expected, affected, monkeypatch):
+    assert affected[name]
     without(monkeypatch, name)
-    assert answers(executor) == expected
+    assert answers(executor, affected[name]) == {query: expected[query] for query in affected[name]}
