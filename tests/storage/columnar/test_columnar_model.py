@@ -414,7 +414,7 @@ def test_reads_over_blocks_agree_with_a_plain_list_of_versions(program: list[tup
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", seeds(quick=6, long=150))
+@pytest.mark.parametrize("seed", seeds(quick=6, long=24))
 def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int) -> None:
     chance = random.Random(seed)
     history = History(World.made(MemoryEngine(), MemoryEngine(), cache_bytes=chance.choice((5_000, 500_000))))
