@@ -228,6 +228,15 @@ class _InThisThread:
         return (self._here if threading.get_ident() == self._thread else self._elsewhere)(*arguments)
 
 
+class _TaskOrder(_InThisThread):
+    """Replaces the generator with which trio orders the tasks that can run."""
+
+    def shuffle(self, tasks: list[object]) -> None:
+        # Most turns have a single task, for which the generator would draw nothing.
+        if len(tasks) > 1:
+            (self._here if threading.get_ident() == self._thread else self._elsewhere).shuffle(tasks)
+
+
 class _OrderedSet(dict[object, None]):
     """A set that keeps the order in which its items were added."""
 
@@ -255,7 +264,7 @@ def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object,
     clock = _HeapClock(heap)
     before = trio_run.TheIOManager, trio_run._r, trio_threads.start_thread_soon, trio_run._ALLOW_DETERMINISTIC_SCHEDULING
     trio_run.TheIOManager = _InThisThread(lambda: _HeapIO(heap, clock), before[0])
-    trio_run._r = _InThisThread(random.Random(seed), before[1])
+    trio_run._r = _TaskOrder(random.Random(seed), before[1])
     trio_threads.start_thread_soon = _InThisThread(_run_without_a_thread, before[2])
     trio_run._ALLOW_DETERMINISTIC_SCHEDULING = True
     trio_run.CancelStatus.__attrs_post_init__ = _link_in_order

@@ -14,17 +14,23 @@ from tests.sim.ingest_events import RARE_INGESTS
 from tests.sim.protocol_ingest import KINDS
 from tests.sim.protocol_sim import simulate
 
-SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
-    (12, 25.0, ("gateway", "transfer")),
-    (4, 25.0, ("gateway", "power")),
-    (18, 15.0, ("storm", "late")),
-    (14, 25.0, ("crash", "split")),
-    (1, 10.0, ("relaid",)),
+Seeds = tuple[tuple[int, float, tuple[str, ...], bool | tuple[str, ...]], ...]
+"""Runs: the seed, the seconds, the faults and the acts of the clients."""
+SEEDS: Seeds = (
+    (12, 25.0, ("gateway", "transfer"), KINDS),
+    (4, 25.0, ("gateway", "power"), KINDS),
+    (18, 15.0, ("storm", "late"), KINDS),
+    (14, 25.0, ("crash", "split"), KINDS),
+    (1, 10.0, ("relaid",), KINDS),
+    # Slow disks let two commands resolve the same block intent.
+    (1, 6.0, ("slow disk", "late"), ("ingest", "read", "write")),
 )
-CHANGE_SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
-    (2, 8.0, ("block echo", "stalls")),
-    (5, 8.0, ("torn merge",)),
-    (6, 8.0, ("relaid", "transfer")),
+CHANGE_SEEDS: Seeds = (
+    (2, 8.0, ("block echo", "stalls"), True),
+    (5, 8.0, ("torn merge",), True),
+    (6, 8.0, ("relaid", "transfer"), True),
+    # Busy hosts resolve slowly, so readers meet block intents that are committed.
+    (1, 4.0, ("block echo", "busy"), ("repeat", "read")),
 )
 ROUNDS_MAX = 12
 """If a change of the product has moved the rare events, so many rounds with other seeds may follow."""
@@ -53,15 +59,11 @@ def quiet() -> Iterator[None]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("seeds", "acts", "rare"), [(SEEDS, KINDS, RARE_INGESTS), (CHANGE_SEEDS, True, RARE_CHANGES)], ids=["new", "changed"]
-)
-def test_rows_in_blocks_are_whole_or_not_there_and_rare_events_happen(
-    seeds: tuple[tuple[int, float, tuple[str, ...]], ...], acts: bool | tuple[str, ...], rare: tuple[str, ...]
-) -> None:
+@pytest.mark.parametrize(("seeds", "rare"), [(SEEDS, RARE_INGESTS), (CHANGE_SEEDS, RARE_CHANGES)], ids=["new", "changed"])
+def test_rows_in_blocks_are_whole_or_not_there_and_rare_events_happen(seeds: Seeds, rare: tuple[str, ...]) -> None:
     events: Counter[str] = Counter()
     for number in range(ROUNDS_MAX):
-        for seed, seconds, faults in seeds:
+        for seed, seconds, faults, acts in seeds:
             simulate(seed + 100 * number, seconds, faults, clients=("registers",), events=events, ingests=acts)
             if not (too_few := {name: events[name] for name in rare if events[name] < SELDOM.get(name, AT_LEAST)}):
                 return
