@@ -17,7 +17,7 @@ _MODULES = """
     sessions.log_positions sessions.routines
     numbers.degrees sessions.object_functions row_ids
     arrays.ordering draws numbers.special uuid_versions sessions.counter_functions
-    extensions.fuzzy_strings sessions.large_objects sessions.snapshots
+    extensions.fuzzy_strings sessions.large_objects sessions.snapshots formats rows.documents
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""
 for _module in _MODULES.split():

@@ -4,7 +4,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 
 from dsdb.sql.bind.context.effects import is_always_serializable, only_validates
-from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.catalog.lock_modes import LockMode
@@ -13,6 +12,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.functions.arrays.search import forget_hashed_arrays
+from dsdb.sql.functions.formats import enter_formats, leave_formats
 from dsdb.sql.history.as_of import check_rows_stayed, is_of_past
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader

@@ -9,11 +9,9 @@ from contextlib import closing
 from typing import Any, cast
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats, text_parser
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
-from dsdb.sql.errors import (
-    IndeterminateTypeError,
-)
+from dsdb.sql.errors import IndeterminateTypeError
+from dsdb.sql.functions.formats import formats_of, in_formats, text_parser
 from dsdb.sql.locks.lock_rows import Lock
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.session.context.execution import Plan

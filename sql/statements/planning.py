@@ -27,7 +27,6 @@ from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
 from dsdb.sql.bind.statements.bound_statement import (
     BoundStatement,
     Declare,
@@ -53,6 +52,7 @@ from dsdb.sql.execute.plans.import_parts import ImportPlan
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
+from dsdb.sql.functions.formats import formats_of, in_formats
 from dsdb.sql.large_objects.statements import DropRolePlan, LargeObjectPlan, OwnedPlan
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement

@@ -14,12 +14,12 @@ from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import copy_data, copy_row, joined_rows
 from dsdb.protocol.postgres.values import encoder
-from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.writes import column_casts
 from dsdb.sql.execute.writes.column_casts import ColumnConverter
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.parse.transfer.copy_command import CopyFormat, parse_postgres_copy
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.types.bulk_parsing import has_bulk_parser, parse_in_bulk

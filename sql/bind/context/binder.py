@@ -22,7 +22,6 @@ from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
 from dsdb.sql.bind.scalars.collations import in_locale
 from dsdb.sql.bind.scalars.domains import checking_domains
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
 from dsdb.sql.bind.stored.reading import stored_tree, view_query
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.bind.writes.assignments import assigned
@@ -36,6 +35,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
+from dsdb.sql.functions.formats import formats_of, in_formats
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.ir.rewriting import first_position

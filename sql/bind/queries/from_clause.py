@@ -30,7 +30,6 @@ from dsdb.sql.bind.scalars.collations import current_locale
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, annotation_of, note_since
 from dsdb.sql.bind.stored.reading import reference_of, stored_tree
 from dsdb.sql.catalog import large_objects
@@ -57,6 +56,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     UndefinedTableError,
 )
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.functions.row_ids import ROW_ID
 from dsdb.sql.ir.properties import has_volatile, is_effect
 from dsdb.sql.ir.relational import CteReference, Derived, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes

@@ -32,8 +32,8 @@ from dsdb.sql.bind.scalars.calls import is_built_in
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.json_queries import table_columns
-from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.record_functions import RECORD_FUNCTIONS, RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.scalars.routines.bodies import result_form
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, call_node, resolve_function

@@ -16,13 +16,12 @@ from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import OBJECT_CALLS
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, unify, with_blanks
 from dsdb.sql.bind.scalars.conditions import compare
-from dsdb.sql.bind.scalars.hstore_calls import constructed_hstore, populated_row
 from dsdb.sql.bind.scalars.json_building import JSON_CALLS
 from dsdb.sql.bind.scalars.json_constructors import CLAUSE_CONSTRUCTORS, CONSTRUCTORS, returned_by_aggregate
 from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
-from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_TEST, populated
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.ranges import multirange_of, range_constructor
+from dsdb.sql.bind.scalars.record_functions import RECORD_FUNCTIONS, constructed_hstore, populated, populated_row
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.rewritten_calls import REWRITTEN_CALLS
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, resolve_function
@@ -41,6 +40,7 @@ from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, Inv
 from dsdb.sql.functions import BY_NAME, is_aggregate_name, is_window_name
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.operator_functions import OPERATOR_FUNCTIONS
+from dsdb.sql.functions.rows.documents import RECORD_TEST
 from dsdb.sql.functions.times.general import FIELD_NAMES
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.ir.evaluate import is_fixed

@@ -13,16 +13,16 @@ from contextvars import ContextVar
 from functools import partial
 
 from dsdb.sql.bind.literal_parameters import converted
-from dsdb.sql.bind.scalars.clock_words import clock_reading
 from dsdb.sql.bind.scalars.collations import collation_of_type, common_collation, has_collation, is_explicit
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.meant_types import as_meant, beside_meant, is_meant_for
 from dsdb.sql.bind.scalars.row_values import common_row_type, has_json, items_of_row, make_row, with_unknown_fields
-from dsdb.sql.bind.scalars.session_formats import cast_in_formats, current_formats, text_parser
+from dsdb.sql.bind.scalars.session_formats import cast_in_formats, clock_reading
 from dsdb.sql.bind.stored.notes import note_type
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
+from dsdb.sql.functions.formats import current_formats, text_parser
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.functions.rows.casts import cannot_cast_row
 from dsdb.sql.ir.scalars import (

@@ -16,11 +16,12 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import rules_for
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
-from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_parser
+from dsdb.sql.bind.scalars.session_formats import formatted_call
 from dsdb.sql.bind.stored.notes import current_notes, note_since
 from dsdb.sql.bind.type_names import built_in_type, type_from
 from dsdb.sql.catalog.code.named_types import id_of_type, types_within
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedFunctionError, UndefinedObjectError
+from dsdb.sql.functions.formats import define_formatted, text_parser
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.ir.scalars import Scalar, case_of, constant, constant_of, is_constant, is_literal, negated, null_test

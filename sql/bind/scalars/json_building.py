@@ -10,8 +10,6 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
-from typing import Any
 
 from sqlglot import exp
 
@@ -20,17 +18,15 @@ from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, is_unknown, req
 from dsdb.sql.bind.scalars.database_order import sorted_value
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
-from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, in_iso_style, text_printer
+from dsdb.sql.bind.scalars.session_formats import formatted_call
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.functions.json.building import OTHER_NULLS, PIECES, json_array
+from dsdb.sql.functions.json.building import OTHER_NULLS
+from dsdb.sql.functions.rows.documents import JSON_TIME_TYPES, in_json_style, piece_function
 from dsdb.sql.ir.scalars import Scalar, case_of, coalesce_of, constant, constant_of, is_constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.json_text import quoted
-from dsdb.sql.types.record_format import row_function
-from dsdb.sql.types.sql_type import INT, JSON, JSONB, TEXT, RowFields, SqlType, TypeName, array_of
-
-_TIMES = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
+from dsdb.sql.types.sql_type import INT, JSON, JSONB, TEXT, array_of
 
 
 def _text(text: str) -> Scalar:
@@ -64,27 +60,6 @@ def _piece_of_rows(value: Scalar) -> Scalar:
     return formatted_call("ROW_JSON", as_shown(value), TEXT)
 
 
-def json_writer(type_: SqlType) -> Callable[[Any], str]:
-    """Return the function that does what `piece_of` does, for values that are not NULL."""
-    if type_.is_row:
-        return row_function(type_, json_writer, _json_object)
-    if type_.element is not None:
-        write = json_writer(type_.element)
-        return lambda items: json_array(items, write)
-    if type_.name is TypeName.BOOL:
-        return lambda value: "true" if value else "false"
-    with _in_style_of(type_):
-        text_of, piece = text_printer(type_), PIECES[_piece_function(type_)]
-    return lambda value: piece(text_of(value))
-
-
-def _json_object(fields: RowFields, pieces: Sequence[str | None]) -> str:
-    return "{" + ",".join([f"{quoted(name)}:{piece or 'null'}" for name, piece in zip(fields.names, pieces)]) + "}"
-
-
-define_formatted("ROW_JSON", lambda type_, _: json_writer(type_))
-
-
 def _row(pieces: Sequence[tuple[str, Scalar]]) -> Scalar:
     parts = [part for name, piece in pieces for part in (_text(f",{quoted(name)}:"), or_null(piece))]
     parts[:1] = [_text("{" + str(constant_of(parts[0]))[1:])] if parts else [_text("{")]
@@ -97,27 +72,12 @@ def piece_of(value: Scalar) -> Scalar:
     type_ = value.type
     if (type_.element or type_).is_row:
         return _piece_of_rows(value)
-    with _in_style_of(type_.element or type_):
+    with in_json_style(type_.element or type_):
         text = coerce(value, array_of(TEXT) if type_.is_array else TEXT, CastContext.ASSIGNMENT)
     if type_.element is not None:
-        return make_call("JSON_ITEMS", [text, _text(_piece_function(type_.element))], None)
-    function = _piece_function(type_)
+        return make_call("JSON_ITEMS", [text, _text(piece_function(type_.element))], None)
+    function = piece_function(type_)
     return make_call(function, [text], None) if function else text
-
-
-def _in_style_of(type_: SqlType) -> AbstractContextManager[None]:
-    return in_iso_style() if type_.has_date else nullcontext()
-
-
-def _piece_function(type_: SqlType) -> str:
-    """Return the function that makes JSON of a value's text, or an empty text if it is JSON already."""
-    if type_ != type_.shown or type_.name is TypeName.OID:
-        return "JSON_STRING"
-    if type_.name is TypeName.HSTORE:
-        return "JSON_PAIRS"
-    if type_.is_json or type_.is_integer or type_.name is TypeName.BOOL:
-        return ""
-    return "JSON_NUMBER" if type_.is_numeric else "JSON_TIME" if type_.name in _TIMES else "JSON_STRING"
 
 
 def _built(node: exp.Expr, text: Scalar) -> Scalar:
@@ -159,7 +119,7 @@ def key_of(raw: exp.Expr, binder: Binder, place: int | None) -> Scalar:
     value = with_blanks(binder.bind(raw))
     if value.type.is_row or value.type.is_array or value.type.is_json:
         raise InvalidParameterError("key value must be scalar, not array, composite, or json", position=position_of(raw))
-    if value.type.name in _TIMES:
+    if value.type.name in JSON_TIME_TYPES:
         value = make_call("JSON_AS_TEXT", [make_call("AS_JSON", [piece_of(value)], None)], None)
     return make_call(
         "JSON_KEY", [coerce(value, TEXT, CastContext.ASSIGNMENT), constant(-1 if place is None else place, INT)], position_of(raw)

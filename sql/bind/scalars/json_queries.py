@@ -20,11 +20,11 @@ from dsdb.sql.bind.scalars.domains import rules_for
 from dsdb.sql.bind.scalars.json_building import joined, or_null, piece_of
 from dsdb.sql.bind.scalars.json_constructors import check_arguments, document_of, returned_type
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.session_formats import current_formats, is_formatted
 from dsdb.sql.bind.scalars.set_functions import Columns, unpacked_texts
 from dsdb.sql.bind.scalars.special_syntax import cast_to
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.formats import current_formats, is_formatted
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.json.path_times import TIME_METHODS, ZONED
 from dsdb.sql.functions.json.queries import Fallback, Level, Plan, Question, Wanted

@@ -13,11 +13,11 @@ from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import cast
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
-from dsdb.sql.bind.scalars.session_formats import in_iso_style, text_parser
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
 from dsdb.sql.bind.scalars.variables import bind_variable
 from dsdb.sql.bind.stored.notes import current_notes, note_since
 from dsdb.sql.errors import DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
+from dsdb.sql.functions.formats import in_iso_style, text_parser
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.ir.scalars import Constant, Scalar, column, constant, decimal_type, integer_type
 from dsdb.sql.parse.dialect.nodes import IS_NATIONAL

@@ -14,9 +14,9 @@ from dsdb.sql.bind.scalars.arrays import as_array, as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_exactly, is_text_list, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.conditions import comparable, compare, row_of
-from dsdb.sql.bind.scalars.hstore_calls import populated_row
 from dsdb.sql.bind.scalars.overloads import choose_overload, fit_arguments, fold_time, make_call
 from dsdb.sql.bind.scalars.pattern_order import PATTERN_COMPARISONS, compare_code_points
+from dsdb.sql.bind.scalars.record_functions import populated_row
 from dsdb.sql.bind.scalars.row_values import check_comparable
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidEscapeError, WrongObjectTypeError

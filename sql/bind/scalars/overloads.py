@@ -35,13 +35,14 @@ from dsdb.sql.bind.scalars.collations import common_collation, current_locale, h
 from dsdb.sql.bind.scalars.database_order import database_order, in_database_order
 from dsdb.sql.bind.scalars.meant_types import as_meant
 from dsdb.sql.bind.scalars.row_values import has_json
-from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
+from dsdb.sql.bind.scalars.session_formats import call_in_zone
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.absent import why_absent
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, TYPE_CODES, Overload, Volatility, choose
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.formats import is_formatted, session_zone
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.functions.texts.letter_cases import IN_ASCII, IN_LOCALE

@@ -13,11 +13,11 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, wit
 from dsdb.sql.bind.scalars.collations import collation_of
 from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.session_formats import current_formats
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError, UndefinedFunctionError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.draws import DRAWN
+from dsdb.sql.functions.formats import current_formats
 from dsdb.sql.functions.sessions import large_objects
 from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
 from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, case_of, column, comparison, constant, constant_of, is_constant

@@ -16,11 +16,11 @@ from sqlglot import exp
 
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_exactly, is_unknown
-from dsdb.sql.bind.scalars.json_records import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
+from dsdb.sql.bind.scalars.record_functions import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.row_values import make_row
-from dsdb.sql.bind.scalars.session_formats import session_zone, to_local, to_moment
+from dsdb.sql.bind.scalars.session_formats import to_local, to_moment
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
@@ -34,6 +34,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.functions.formats import session_zone
 from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
 from dsdb.sql.ir.scalars import Scalar, call, case_of, constant, constant_of, is_constant, negated, type_of

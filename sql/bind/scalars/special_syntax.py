@@ -6,20 +6,20 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import with_information_check
-from dsdb.sql.bind.scalars.clock_words import FORMAT_OF_CLOCK_WORDS, clock_reading
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
 from dsdb.sql.bind.scalars.collations import collation_of_type
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.search_configurations import refuse_own_configuration
-from dsdb.sql.bind.scalars.session_formats import zone_field
+from dsdb.sql.bind.scalars.session_formats import clock_reading, zone_field
 from dsdb.sql.bind.type_names import information_domain, type_from
 from dsdb.sql.catalog.code.named_types import types_within, without_domains
 from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.functions.formats import FORMAT_OF_CLOCK_WORDS
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.ir.scalars import Comparator, Parameter, Scalar, case_of, constant, constant_of, is_constant, is_literal, nullable_of
 from dsdb.sql.parse.dialect.nodes import collation_parts

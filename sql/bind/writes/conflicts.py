@@ -8,13 +8,13 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.queries.state import Clause, Environment, allow_clauses
-from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import Conflict
 from dsdb.sql.catalog.policies import SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlSyntaxError, UndefinedObjectError, WrongObjectTypeError
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.implication import follows
 from dsdb.sql.ir.rewriting import column_names, with_columns
 from dsdb.sql.ir.scalars import Cast, ColumnRef, Scalar, column, conjuncts_of

@@ -26,7 +26,6 @@ from dsdb.sql.bind.definitions.deparse.constraint_text import (
 from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
 from dsdb.sql.bind.definitions.sequences import options_text
-from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import method_of
@@ -35,6 +34,7 @@ from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
 from dsdb.sql.ddl.sequences import create_sequence_text
 from dsdb.sql.ddl.tables.partition_text import bound_text, partition_key_text
 from dsdb.sql.ddl.tables.triggers import trigger_texts
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS

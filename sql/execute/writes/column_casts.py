@@ -13,12 +13,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import trio
 
-from dsdb.sql.bind.scalars.session_formats import assignment_function, session_zone, text_parser
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DatatypeMismatchError, InvalidDataError, SqlError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.exact_casts import exact_cast
+from dsdb.sql.functions.formats import assignment_function, session_zone, text_parser
 from dsdb.sql.functions.json.to_rows import json_reader
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, arrow_type
 from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
@@ -33,7 +33,7 @@ from dsdb.storage.errors import ValueRangeError
 
 
 def assignment(source: SqlType, column: ColumnDescriptor) -> Callable[[Any], Any]:
-    """Return the function that casts non-NULL values of a type to a column's type, in the present time zone (`session_formats`).
+    """Return the function that casts non-NULL values of a type to a column's type, in the current time zone (`formats`).
 
     Raises DatatypeMismatchError if there is no such cast.
     """

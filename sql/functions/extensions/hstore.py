@@ -1,6 +1,6 @@
 """The operators and functions of the extension hstore.
 
-Not here: those that take or make rows (`dsdb.sql.bind.scalars.hstore_calls`), and those that return sets (`set_functions`).
+Not here: those that take or make rows (`dsdb.sql.bind.scalars.record_functions`), and those that return sets (`set_functions`).
 """
 
 import operator

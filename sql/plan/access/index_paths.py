@@ -26,7 +26,6 @@ from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.scalars.collations import in_locale
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
 from dsdb.sql.catalog.released.corrected_functions import is_outdated
@@ -34,6 +33,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.implication import follows
 from dsdb.sql.ir.properties import is_effect, is_same
 from dsdb.sql.ir.rewriting import column_names, find_nodes, nodes_in, rewritten, substitute_parameters

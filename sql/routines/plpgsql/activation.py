@@ -9,8 +9,8 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from dsdb.sql.bind.scalars.session_formats import in_formats, text_printer
 from dsdb.sql.errors import SqlError
+from dsdb.sql.functions.formats import in_formats, text_printer
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.session.state.attempt import RunningCall

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, TypeAlias
 
-from dsdb.sql.bind.scalars.session_formats import in_formats, text_parser, text_printer
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.functions.formats import in_formats, text_parser, text_printer
 from dsdb.sql.python.messages import Form, Shape, decimal_value
 from dsdb.sql.types.record_format import described_row
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, INT, OID, REAL, RECORD, SMALLINT, VOID, SqlType

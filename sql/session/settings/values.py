@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import NamedTuple
 
-from dsdb.sql.bind.scalars.session_formats import formats_of
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidParameterError
+from dsdb.sql.functions.formats import formats_of
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.session.settings.kinds import SETTINGS

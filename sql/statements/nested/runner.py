@@ -18,13 +18,13 @@ from functools import cache
 import pyarrow as pa
 
 from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_refused_in_block, may_use_rows
-from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement, nested_statements
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.cursors.lazy_rows import open_with_effects
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError, TableInUseError
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
 from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.functions.formats import enter_formats, leave_formats
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement

@@ -7,7 +7,7 @@
 Invariants:
 - A local time that a change of clocks skips, or repeats, counts with the smaller offset, as in Postgres.
 
-Not here: the session's time zone (`dsdb.sql.bind.scalars.session_formats`).
+Not here: the session's time zone (`dsdb.sql.functions.formats`).
 """
 
 import bisect

@@ -24,7 +24,6 @@ from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.scalars.routines.bodies import input_named, is_star_of_input, result_form
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, call_node
 from dsdb.sql.bind.scalars.row_values import field_of
-from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.stored.reading import body_statements, with_current_types
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.references import ViewReference
@@ -35,6 +34,7 @@ from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import SqlError, UndefinedColumnError, UndefinedParameterError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.functions.python_sources import vector_function
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY
 from dsdb.sql.ir.properties import is_effect, is_null_with, is_volatile

@@ -1,25 +1,27 @@
-"""Binds the functions that make rows of JSON: json_populate_record and json_populate_recordset, with their JSONB forms.
+"""Binds the functions that convert between rows and documents: json_populate_record and its relatives, hstore(row) and populate_record.
 
-json_to_record and json_to_recordset in FROM are the same, for a NULL of the row that their list of columns defines.
+json_to_record and json_to_recordset in FROM populate a NULL of the row type that their column definition list defines.
+
+Not here: their evaluation (`dsdb.sql.functions.rows.documents`).
 """
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import checked, rules_for
+from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
-from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_parser
+from dsdb.sql.bind.scalars.session_formats import formatted_call
 from dsdb.sql.bind.stored.notes import note_since
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlError, UndefinedFunctionError
-from dsdb.sql.functions.json.access import elements, members
-from dsdb.sql.functions.json.to_rows import json_reader, object_members
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.rows.documents import RECORD_TEST
 from dsdb.sql.ir.scalars import Scalar, case_of, conjunction, constant, null_test
+from dsdb.sql.types.builtin.hstore import HSTORE
 from dsdb.sql.types.sql_type import BOOL, JSON, JSONB, TEXT, SqlType, array_of
 
 RECORD_FUNCTIONS = ("json_populate_record", "jsonb_populate_record")
 RECORD_SET_FUNCTIONS = ("json_populate_recordset", "jsonb_populate_recordset")
-RECORD_TEST = "jsonb_populate_record_valid"
 
 
 def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> Scalar:
@@ -53,32 +55,34 @@ def _is_valid(row: Scalar, type_: SqlType, document: Scalar) -> Scalar:
     return case_of([(null_test(document), constant(None, BOOL)), (null_test(row), constant(False, BOOL))], holds, BOOL)
 
 
-def _populating(_: SqlType, result: SqlType) -> Callable[[Any], Any]:
-    """Return the function of (the row that gives the fields which the JSON lacks, the JSON, the name of the call)."""
-    read = json_reader(result.element or result, text_parser)
-
-    def one(given: Any) -> Any:
-        base, text, name = given
-        if text is None:
-            return base
-        try:
-            object_members(text, "populate_composite")
-            return read(text, base)
-        except SqlError as error:
-            if name != RECORD_TEST or not error.sqlstate.startswith(("22", "42601")):
-                raise
-            return None
-
-    def several(given: Any) -> Any:
-        base, text, name = given
-        items = [] if text is None else elements(text)
-        if items is None:
-            raise InvalidParameterError(f"cannot call {name} on {'a scalar' if members(text) is None else 'an object'}")
-        if not all(item.startswith("{") for item in items):
-            raise InvalidParameterError(f"argument of {name} must be an array of objects")
-        return tuple([read(item, base) for item in items])
-
-    return several if result.is_array else one
+# ---- hstore ----
 
 
-define_formatted("ROWS_OF_JSON", _populating)
+def constructed_hstore(arguments: Sequence[Scalar], position: int | None) -> Scalar:
+    """Make hstore(…) of bound arguments.  For one text it is a cast.  Raises SqlErrors."""
+    if len(arguments) != 1 or arguments[0].type.is_array:
+        return make_call("hstore", arguments, position)
+    type_ = arguments[0].type
+    if type_.is_row:
+        # The outer row is never NULL, so the function also sees a NULL row, whose fields it lists.
+        return formatted_call("HSTORE_OF_ROW", make_row(arguments), HSTORE).with_type(HSTORE)
+    is_cast = type_.is_unknown or type_.is_text or type_ == HSTORE
+    return coerce(arguments[0], HSTORE, CastContext.EXPLICIT) if is_cast else make_call("hstore", arguments, position)
+
+
+def populated_row(arguments: Sequence[Scalar], position: int | None) -> Scalar:
+    """Make populate_record(…) of bound arguments.  Raises SqlErrors."""
+    if len(arguments) != 2 or not (is_unknown(arguments[1]) or arguments[1].type == HSTORE):
+        types = ", ".join([str(argument.type) for argument in arguments])
+        raise UndefinedFunctionError(
+            f"function populate_record({types}) does not exist", hint="It takes a row and hstore.", position=position
+        )
+    type_, declared = arguments[0].type, arguments[0].declared_type
+    if not type_.is_row:
+        raise DatatypeMismatchError("first argument must be a rowtype", position=position)
+    if type_.fields is None:
+        raise FeatureNotSupportedError(
+            "populate_record needs a row of known fields", hint="Cast it to a composite type.", position=position
+        )
+    row = formatted_call("ROW_OF_HSTORE", make_row([arguments[0], coerce(arguments[1], HSTORE)]), type_).with_type(type_)
+    return checked(row, declared) if declared.has_domain else row
