@@ -20,7 +20,7 @@ from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.functions.formats import FORMAT_OF_CLOCK_WORDS, current_formats, formatted_cast, zone_cast, zone_step, zone_step_codes
 from dsdb.sql.functions.times.to_char import shows_zone
 from dsdb.sql.ir.scalars import Scalar, call_by_key, constant, constant_of, is_constant, parameter
-from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 from dsdb.sql.types.times.time_zone import TimeZone
 
@@ -107,7 +107,7 @@ def call_in_zone(key: str, arguments: Sequence[Scalar], zone: TimeZone, make: Ma
         case "make_timestamptz(int4,int4,int4,int4,int4,float8)":
             return make(name, [*arguments, _name(zone)])
         case "age(timestamptz,timestamptz)" | "to_char(timestamptz,text)":
-            return make(name, [to_local(node, zone) if node.type.name is TypeName.TIMESTAMPTZ else node for node in arguments])
+            return make(name, [to_local(node, zone) if node.type.definition.is_utc else node for node in arguments])
         case "to_timestamp(text,text)":
             return make("TIMESTAMP_IN_ZONE", [*arguments, _name(zone)])
         case "date_trunc(text,timestamptz)" | "date_add(timestamptz,interval)" | "date_subtract(timestamptz,interval)":
