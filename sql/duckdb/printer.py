@@ -112,7 +112,7 @@ def _sort_key(node: Scalar, text: str) -> str:
 
 def _has_own_key(type_: SqlType) -> bool:
     """Return whether values are compared by their keys, and only with values of the same type."""
-    return type_.has_spellings and not type_.is_numeric
+    return type_.has_sort_key and not type_.is_numeric
 
 
 def _comparable(*nodes: Scalar, key: Callable[[str, SqlType], str] = engine_equality_key) -> list[str]:

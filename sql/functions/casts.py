@@ -101,9 +101,10 @@ def _of_items(cast: Conversion | None) -> Conversion | None:
     return None if cast is None else partial(map_items, cast)
 
 
-def comparison_key(type_: SqlType) -> Conversion | None:
+def comparison_key(type_: SqlType, *, only_equality: bool = False) -> Conversion | None:
     """Return the sort key of a type's values, or None if they compare directly.  Intervals sort by length, NaN sorts last."""
-    return type_.definition.sort_key(type_)
+    definition = type_.definition
+    return definition.key_bytes(type_) if only_equality and definition.is_padded else definition.sort_key(type_)
 
 
 def to_text(value: Any, source: SqlType) -> str:

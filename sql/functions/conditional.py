@@ -38,7 +38,7 @@ def _engine_extreme(name: str, choose: Callable[..., Any]) -> Callable[[Sequence
     def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
         if result.element is not None and result.element.name is TypeName.INTERVAL:
             return of_arrays(arguments, types, result)
-        if result.has_spellings or result.is_array:
+        if result.has_sort_key or result.is_array:
             step = -1 if choose is max else 1  # of equal values, the first one wins
             keys = (f"{{'k': {engine_sort_key(text, result)}, 'p': {at * step}, 'v': {text}}}" for at, text in enumerate(arguments))
             pairs = (f"(CASE WHEN {text} IS NOT NULL THEN {key} END)" for text, key in zip(arguments, keys))
@@ -51,7 +51,7 @@ def _engine_extreme(name: str, choose: Callable[..., Any]) -> Callable[[Sequence
 
 
 def _nullif(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, Any], Any]:
-    key = comparison_key(types[0]) or (lambda value: value)
+    key = comparison_key(types[0], only_equality=True) or (lambda value: value)
     return lambda left, right: None if left is not None and right is not None and key(left) == key(right) else left
 
 

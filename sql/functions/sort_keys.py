@@ -2,6 +2,7 @@
 
     DECIMAL without precision    numeric_key('1.50')         1.5 equals 1.50, and 9 is less than 10
     types with `key_bytes`       "py jsonb key"('[1.0]')     [1.0] equals [1], and null is less than "a"
+    CHAR(n)                      rtrim('a  ', ' ')           'a' is less than 'a' and a tab
     an array                     its items and its shape     its list may begin with a header
 
 Not here: the keys in Python (`casts.comparison_key`).
@@ -34,7 +35,7 @@ def engine_sort_key(text: str, type_: SqlType) -> str:
     """Print the key of an expression, which is the expression itself for most types."""
     if (element := type_.element) is not None:
         return engine_array_key(text, lambda items: engine_item_keys(items, element))
-    if not type_.has_spellings:
+    if not type_.has_sort_key:
         return text
     return engine_key(text) if type_.is_numeric else _engine_bytes([text], [type_], BYTEA)
 
@@ -81,6 +82,6 @@ def engine_first_of_keys(pairs: str) -> str:
 
 def engine_extreme(name: str, argument: str, type_: SqlType, clause: str = "") -> str:
     """Print min() or max()."""
-    if not type_.has_spellings and not type_.is_array:
+    if not type_.has_sort_key and not type_.is_array:
         return f"{name}({argument}){clause}"
     return f"arg_{name}({argument}, {engine_sort_key(argument, type_)}){clause}"

@@ -22,6 +22,7 @@ from dsdb.sql.ir.properties import is_volatile
 from dsdb.sql.ir.relational import SubQuery, own_nodes
 from dsdb.sql.ir.rewriting import find_nodes, with_draws_as_columns
 from dsdb.sql.ir.scalars import (
+    ORDER_COMPARATORS,
     TESTED,
     AggregateCall,
     And,
@@ -175,14 +176,15 @@ def _keyed(node: Scalar, columns: Mapping[str, int], key: Callable[[Any], Any] |
     return evaluate if key is None else strict_one(key, evaluate)
 
 
-def pair_key(left: Scalar, right: Scalar) -> Callable[[Any], Any] | None:
-    """Return the key by which two operands are compared; None if their values compare as they are."""
-    return comparison_key(left.type) or comparison_key(right.type)
+def pair_key(comparison: Scalar) -> Callable[[Any], Any] | None:
+    """Return the key by which a comparison compares its operands; None if their values compare as they are."""
+    (left, right), only_equality = comparison.operands, comparator_of(comparison) not in ORDER_COMPARATORS
+    return comparison_key(left.type, only_equality=only_equality) or comparison_key(right.type, only_equality=only_equality)
 
 
 def _compile_comparison(node: Comparison, columns: Mapping[str, int]) -> Evaluator:
     left, right = node.operands
-    key = pair_key(left, right)
+    key = pair_key(node)
     one, other = _keyed(left, columns, key), _keyed(right, columns, key)
     if node.operator in _OPERATORS:
         return strict_two(_OPERATORS[node.operator], one, other)
@@ -203,9 +205,9 @@ def _compile_is_null(node: Scalar, columns: Mapping[str, int]) -> Evaluator:
 
 def _compile_in(node: Scalar, columns: Mapping[str, int]) -> Evaluator:
     tested, *listed = node.operands
-    key = comparison_key(tested.type)
+    key = comparison_key(tested.type, only_equality=True)
     for item in listed:
-        key = key or comparison_key(item.type)
+        key = key or comparison_key(item.type, only_equality=True)
     operand = _keyed(tested, columns, key)
     if all(isinstance(item, Constant) for item in listed):
         values = [constant_of(item) for item in listed]
@@ -254,7 +256,7 @@ def compile_branch_number(case: Case, columns: Mapping[str, int]) -> Evaluator |
     if len(conditions) < LOOKED_UP_BRANCHES_MIN or not compares_one_column(case):
         return None
     first = conditions[0]
-    key = pair_key(*first.operands)
+    key = pair_key(first)
     operand, items = _keyed(first.operands[0], columns, key), [_keyed(each.operands[1], columns, key) for each in conditions]
     is_constant = all(isinstance(each.operands[1], Constant) for each in conditions)
     found: tuple[Sequence[Any] | None, Mapping[Any, int]] = (None, {})
@@ -286,7 +288,7 @@ def _compares_alike(condition: Scalar, first: Scalar) -> bool:
     if comparator_of(condition) is not Comparator.EQ or not isinstance(condition.operands[1], Constant | Parameter):
         return False
     tested = condition.operands[0]
-    if pair_key(*condition.operands) is not pair_key(*first.operands) or tested != first.operands[0]:
+    if pair_key(condition) is not pair_key(first) or tested != first.operands[0]:
         return False
     while isinstance(tested, Cast):
         [tested] = tested.operands

@@ -25,7 +25,7 @@ from dsdb.sql.table.exclusion.rule import ExclusionRule, NewRows
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.partitions.tree import Families, PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
-from dsdb.sql.types.key_forms import compare_alike, key_form
+from dsdb.sql.types.key_forms import compare_alike, key_form, unpadded
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_codec import encode_datum
@@ -201,7 +201,7 @@ def _converter(child_type: SqlType, parent_type: SqlType) -> Callable[[Any], Dat
     """Return the function that converts values of a foreign key to the type of the parent's column."""
     if child_type.kind is not parent_type.kind:
         return Decimal if parent_type.kind is Kind.DECIMAL else float
-    return (lambda text: text.rstrip(" ")) if child_type.definition.is_padded else (lambda value: value)
+    return unpadded if child_type.definition.is_padded else (lambda value: value)
 
 
 def _access(child: TableDescriptor, column_ids: Sequence[int]) -> tuple[TableRows, tuple[int, ...]] | None:

@@ -270,8 +270,6 @@ def key_column(type_: SqlType, *, descending: bool) -> KeyColumn:
 def value_encoder(type_: SqlType) -> Callable[[Datum], bytes]:
     """Return the function that gives the bytes of a value in a key.  It raises ValueRangeError."""
     encode = key_codec((key_column(type_, descending=False),)).encode
-    if type_.definition.is_padded:
-        return lambda value: encode((str(value).rstrip(" "),))
     return lambda value: encode((value,))
 
 

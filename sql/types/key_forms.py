@@ -4,14 +4,16 @@
     CHAR                       the text without its padding
     JSONB, a collation, …      `TypeDefinition.key_bytes`
     an array                   item | item | … | 01 | its shape        item = 02 <its key>  |  03, for NULL
-    a row                      a row of what keys hold for its fields
+    a row                      a row of what keys hold for its fields; a CHAR(n) keeps its padding there
 
 Invariants:
 - Values have the same key exactly if they are equal.  The row's value keeps the spelling, because these bytes cannot be decoded.
+- Keys sort as their values do, except those of rows with a field of CHAR(n).  `compare_alike` tells so.
 - Keys are stored, so the form of a type never changes.
 """
 
 import functools
+import operator
 import struct
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -29,6 +31,8 @@ _TYPES_CACHED_MAX = 1_024
 _BYTES = ValueShape(Kind.BYTES)
 _END, _PRESENT, _NULL = b"\x01", b"\x02", b"\x03"
 _SUBSCRIPT_BIAS = 2**31
+unpadded: Callable[[str], str] = operator.methodcaller("rstrip", " ")
+"""Removes the trailing blanks of a CHAR."""
 
 
 class KeyForm(NamedTuple):
@@ -40,7 +44,7 @@ class KeyForm(NamedTuple):
     @property
     def has_value(self) -> bool:
         """Whether a key holds an equal value, not bytes that stand for it."""
-        return self.convert in (None, _unpadded)
+        return self.convert in (None, unpadded)
 
 
 @functools.lru_cache(_TYPES_CACHED_MAX)
@@ -52,17 +56,13 @@ def key_form(type_: SqlType) -> KeyForm:
         return KeyForm(_BYTES, _array_bytes(key_form(type_.element)))
     if type_.fields is not None:
         return _row_form([_field_form(field) for field in type_.fields.types])
-    return KeyForm(shape_of(type_), _unpadded if type_.definition.is_padded else None)
-
-
-def _unpadded(text: str) -> str:
-    return text.rstrip(" ")
+    return KeyForm(shape_of(type_), unpadded if type_.definition.is_padded else None)
 
 
 def _field_form(type_: SqlType) -> KeyForm:
-    """Return the form of a row's field.  A CHAR keeps its padding there, as it does when rows are compared."""
+    """Return the form of a row's field.  A CHAR(n) keeps its padding there, because released versions stored it so."""
     form = key_form(type_)
-    return KeyForm(form.shape) if form.convert is _unpadded else form
+    return KeyForm(form.shape) if form.convert is unpadded else form
 
 
 def _row_form(fields: list[KeyForm]) -> KeyForm:
@@ -114,7 +114,7 @@ def compare_alike(one: SqlType, other: SqlType, *, only_equality: bool = False) 
     are_deterministic = all(each.collation is None or each.collation.is_deterministic for each in (one, other))
     if order_of(one.collation) != order_of(other.collation) and not (only_equality and are_deterministic):
         return False
-    if one.fields is not None and other.fields is not None and not only_equality and _orders_in(one) != _orders_in(other):
+    if not only_equality and one.fields and other.fields and (_orders_in(one) != _orders_in(other) or _keeps_padding(one)):
         return False
     one, other = (TEXT if each.definition.is_padded and each.length else each.base.plain for each in (one, other))
     return one == other if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
@@ -123,6 +123,12 @@ def compare_alike(one: SqlType, other: SqlType, *, only_equality: bool = False) 
 def _orders_in(type_: SqlType) -> object:
     item = type_.element or type_
     return order_of(item.collation) if item.fields is None else list(map(_orders_in, item.fields.types))
+
+
+def _keeps_padding(type_: SqlType) -> bool:
+    """Tell whether keys have a padded field, whose blanks sort after control characters."""
+    fields = (type_.element or type_).fields
+    return fields is not None and any(key_form(each).convert is unpadded or _keeps_padding(each) for each in fields.types)
 
 
 def key_text(held: Datum, type_: SqlType) -> str:

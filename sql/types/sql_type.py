@@ -240,6 +240,11 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         return is_plain_decimal or self.name is TypeName.RECORD or self.has_key_bytes
 
     @property
+    def has_sort_key(self) -> bool:
+        """Return whether the engine must order keys instead of values: if they have spellings, or padding."""
+        return self.has_spellings or DEFINITIONS[(self.element or self).name].is_padded
+
+    @property
     def has_key_bytes(self) -> bool:
         """Return whether the datums alone do not tell which values are equal, or less (`TypeDefinition.key_bytes`)."""
         return DEFINITIONS[self.name].key_bytes(self) is not None

@@ -60,6 +60,11 @@ def test_the_search_finds_nothing(readers) -> None:
     assert not [text for seed in range(600 * SCALE) if (text := difference(*readers, seed))]
 
 
+@pytest.mark.parametrize("seed", [4006641, 4036206, 4051850])
+def test_seeds_that_the_search_has_found(readers, seed) -> None:
+    assert difference(*readers, seed) is None
+
+
 @pytest.mark.parametrize("way", ["literal", "engine", "undeclared", "declared", "csv"])
 def test_items_of_arrays_keep_the_blanks_of_unicode(readers, way) -> None:
     case = Case("text[]", way, "{a\xa0,null\xa0,\u3000, b\x1f }", "{}")
@@ -75,6 +80,56 @@ def test_items_of_arrays_keep_the_blanks_of_unicode(readers, way) -> None:
 def test_texts_that_the_search_has_found(readers, what, texts) -> None:
     postgres, dsdb = ({text: reader.read(Case(what, "literal", text)) for text in texts} for reader in readers)
     assert dsdb == postgres
+
+
+PADDED_TABLES = r"""
+CREATE TYPE coded AS (c char(3), n int);
+CREATE TABLE padded (id int PRIMARY KEY, c char(3), d char(5), a char(3)[], r coded);
+INSERT INTO padded SELECT id, t, t, ARRAY[t], ROW(t, 1)::coded
+    FROM unnest(ARRAY['a', E'a\t', 'a!', '', E'\n', E'a \x01', 'a  ', NULL, 'b']) WITH ORDINALITY u (t, id);
+CREATE TABLE keyed (c char(3) PRIMARY KEY, r coded UNIQUE, a char(3)[] UNIQUE);
+INSERT INTO keyed SELECT DISTINCT c, r, a FROM padded WHERE c IS NOT NULL;
+CREATE TABLE parted (c char(3)) PARTITION BY RANGE (c);
+CREATE TABLE low PARTITION OF parted FOR VALUES FROM (MINVALUE) TO (E'a\t');
+CREATE TABLE high PARTITION OF parted FOR VALUES FROM (E'a\t') TO (MAXVALUE);
+INSERT INTO parted SELECT c FROM keyed
+"""
+PADDED_QUERIES = [
+    "SELECT id FROM padded ORDER BY c, id",
+    "SELECT id FROM padded ORDER BY a DESC, id LIMIT 5",
+    "SELECT id FROM padded ORDER BY r, id",
+    "SELECT c AS shown, count(*) FROM padded GROUP BY c ORDER BY shown DESC",
+    "SELECT DISTINCT c FROM padded ORDER BY 1",
+    "SELECT DISTINCT ON (c) c, id FROM padded ORDER BY c, id DESC",
+    "SELECT c FROM padded UNION SELECT c FROM keyed ORDER BY 1",
+    "SELECT c > 'a', 'a' <= c, c BETWEEN '' AND 'a', (c, id) > ('a', 1), c < 'a   b', c > 'a'::varchar FROM padded ORDER BY id",
+    "SELECT c > $1, $1 > c, c = $1, $1 = c, c IN ($1, 'b'), c > ANY (ARRAY[$1]), c = ANY (ARRAY[$1]) FROM padded ORDER BY id",
+    "SELECT x.c < y.c, x.c < y.d, x.a < y.a, x.r < y.r, greatest(x.c, y.c), least(x.a, y.a), x.c < ALL (y.a), x.c = ANY (y.a), x.a @> y.a,"
+    " array_position(x.a, y.c), array_remove(x.a, y.c) FROM padded x, padded y ORDER BY x.id, y.id",
+    "SELECT c > ALL (SELECT c FROM padded WHERE id = 1), c IN (SELECT c FROM padded WHERE id < 3) FROM padded ORDER BY id",
+    "SELECT min(c), max(c), min(a), max(a), max(c) FILTER (WHERE id < 3), count(DISTINCT c) FROM padded",
+    "SELECT array_agg(id ORDER BY c, id), array_agg(DISTINCT c), percentile_disc(0.5) WITHIN GROUP (ORDER BY c),"
+    " mode() WITHIN GROUP (ORDER BY c), rank('a') WITHIN GROUP (ORDER BY c) FROM padded",
+    "SELECT rank() OVER (ORDER BY c), max(c) OVER (ORDER BY id), count(*) OVER (PARTITION BY c) FROM padded ORDER BY id",
+    "SELECT id FROM padded WHERE c > 'a' AND c < E'a\\n' ORDER BY id",
+    "SELECT c FROM keyed WHERE c > $1 ORDER BY c",
+    "SELECT c FROM keyed WHERE r > '(a,1)'::coded ORDER BY r LIMIT 3",
+    "SELECT c FROM keyed WHERE r = '(a,1)'::coded",
+    "SELECT c FROM keyed WHERE a > '{a}' ORDER BY a LIMIT 3",
+    "SELECT min(c), max(c) FROM keyed WHERE c < 'a!'",
+    "SELECT c, tableoid::regclass FROM parted WHERE c >= 'a' ORDER BY c",
+]
+
+
+@pytest.mark.parametrize("executor", ["rows", "engine"])
+def test_char_is_ordered_without_its_padding(readers, executor) -> None:
+    def work(reader: Reader) -> object:
+        reader.connection.execute(PADDED_TABLES + f"; SET LOCAL executor = {executor}" * reader.is_dsdb)
+        answers = {sql: with_parameters(reader, sql, *[("bpchar", "a ")] * ("$1" in sql)) for sql in PADDED_QUERIES}
+        assert all(isinstance(each, list) for each in answers.values()), answers
+        return answers
+
+    agree(readers, work)
 
 
 def test_a_list_from_psycopg_is_stored_unchanged(readers) -> None:

@@ -41,6 +41,7 @@ from dsdb.sql.ir.scalars import (
     Or,
     Parameter,
     Scalar,
+    call_by_key,
     column,
     comparison,
     conjunction,
@@ -213,7 +214,9 @@ def _pad_to_length(node: Scalar, type_: SqlType) -> Scalar:
     length = type_.length
     if is_literal(node) or (is_constant(node) and constant_of(node) is not None):
         return converted(node, lambda value: value.rstrip(" ").ljust(length), type_)
-    return node if is_constant(node) else make_call("PADDED", [node, constant(length, INT)], None)
+    return (
+        node if is_constant(node) else call_by_key("PADDED(bpchar,int4)", [node, constant(length, INT)], type_, nullable=node.is_nullable)
+    )
 
 
 def _as_char(node: Scalar) -> Scalar:

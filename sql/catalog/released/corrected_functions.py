@@ -11,6 +11,7 @@ import re
 
 import msgspec
 
+from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.search_path import Names
@@ -28,6 +29,10 @@ _COLLATED_MATCHES = re.compile(r"~\*|(?<!~)~(?!~)|\b(?:ILIKE|SIMILAR|RLIKE|REGEX
 """The operators in which 96ead508 ignored the collation.  For CITEXT they are `_MATCHES`."""
 _READING = r'(?<!\w){}"?\)?(?:::| AS )(?:\w[\w ]*\[\]|tsvector|tsquery)'
 """The casts of a column of text in which 96ead508 took other characters for blanks."""
+_ORDERING = re.compile(r"(?<![-<>@#])[<>](?![-<>@])|\b(?:BETWEEN|greatest|least|min|max|array_sort|ORDER)\b", re.IGNORECASE)
+_PADDED_CAST = re.compile(r"\bCHAR(?:ACTER)?\b(?! VARYING)", re.IGNORECASE)
+_NOT_EQUATED = r'(?<!\w){}(?!\w|"?\s*(?:=|<>|!=|(?:NOT|IN|IS|I?LIKE)\b(?! BETWEEN)))'
+"""96ead508 ordered CHAR(n) with its padding.  That needs `_ORDERING`, and such a cast or a column that is not just tested for equality."""
 _FORMAT_OF_PATTERNS = 5
 
 
@@ -40,7 +45,17 @@ def _bodies(index: IndexDescriptor, catalog: CatalogSnapshot | None) -> list[str
     return [each.body for each in routines if each is not None]
 
 
+def _orders_padded(table: TableDescriptor, text: str) -> bool:
+    padded = (
+        column.name for column in table.columns if any(each.definition.is_padded and each.length for each in types_within(column.type))
+    )
+    is_named = (re.search(_NOT_EQUATED.format(re.escape(name)), text, re.IGNORECASE) for name in padded)
+    return bool(_ORDERING.search(text) and (_PADDED_CAST.search(text) or any(is_named)))
+
+
 def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodies: list[str]) -> bool:
+    if any(_orders_padded(table, " ".join([text, *bodies])) for text in _texts(index)):
+        return True
     text = " ".join([*_texts(index), *bodies])
     types = [column.type for column in table.columns if re.search(rf"(?<!\w){re.escape(column.name)}(?!\w)", text)]
     if any((type_.element or type_).name is TypeName.CITEXT for type_ in types) and _MATCHES.search(text):

@@ -277,7 +277,7 @@ def _only_value(rows: Sequence[Row]) -> Any:
 def _quantified(comparison: Scalar, *, decisive: bool) -> Callable[[Sequence[Row]], Callable[[Any], bool | None]]:
     """Compile ANY, which one true comparison decides, or ALL, which a false one decides."""
     compare = compile_scalar(comparison, {"left": 0, "right": 1})
-    key = pair_key(*comparison.operands) or (lambda value: value)
+    key = pair_key(comparison) or (lambda value: value)
     is_hashed = comparator_of(comparison) is (Comparator.EQ if decisive else Comparator.NE)
 
     def bind_test(rows: Sequence[Row]) -> Callable[[Any], bool | None]:

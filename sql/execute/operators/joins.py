@@ -87,7 +87,7 @@ class _CompiledHashJoin:
         self._source, self._inner = compile_(join.source), compile_(join.inner)
         self._source_keys = projecting([ours for ours, _ in join.keys], join.source.columns, compile_)
         self._inner_keys = projecting([theirs for _, theirs in join.keys], join.inner.columns, compile_)
-        key_of = equality_key([(ours if comparison_key(ours.type) else theirs).type for ours, theirs in join.keys])
+        key_of = equality_key([(ours if comparison_key(ours.type, only_equality=True) else theirs).type for ours, theirs in join.keys])
         self._key_of: Callable[[Row], object] = lambda values: None if None in values else key_of(values)
         self._passing = filtering(join.conditions, join.columns, compile_) if join.conditions else None
         self._no_source, self._no_inner = (None,) * len(join.source.columns), (None,) * len(join.inner.columns)
@@ -113,7 +113,8 @@ class _CompiledHashJoin:
         """Give the joined rows of sorted sides: join each batch of the source with the inner rows from its first key to its last."""
         names = [key.name for key in join.keys[0] if isinstance(key, ColumnRef)]
         ours, theirs = (positions_of(side.columns)[name] for side, name in zip((join.source, join.inner), names))
-        is_before: Callable[[Any, Any], bool] = operator.gt if join.is_descending else operator.lt
+        compare, key = operator.gt if join.is_descending else operator.lt, comparison_key(join.keys[0][0].type)
+        is_before: Callable[[Any, Any], bool] = compare if key is None else lambda one, other: compare(key(one), key(other))
         inner: PulledRows | None = None
         others: list[Row] = []
 

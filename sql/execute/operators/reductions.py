@@ -44,7 +44,7 @@ class Reducer:
         positions = {name: at for at, name in enumerate(columns)}
         self._immediate = compile_scalar(reduction.step, positions) if is_immediate(reduction.step) else None
         """The step, if it need not wait."""
-        self._keys = [comparison_key(each.type) for each in reduction.values] if reduction.is_distinct else None
+        self._keys = [comparison_key(each.type, only_equality=True) for each in reduction.values] if reduction.is_distinct else None
         self._has_rows, self._only_appends = reduction.has_rows, reduction.only_appends
 
     async def of_array(self, operands: Sequence[Any], run: Run) -> Any:

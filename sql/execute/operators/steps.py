@@ -147,7 +147,7 @@ def through(source: Producer, step: Step, *, is_lazy: bool) -> Producer:
 
 def equality_key(types: Sequence[SqlType]) -> Callable[[Row], object]:
     """Return a function whose results are equal for rows that DISTINCT takes for the same."""
-    keys = [comparison_key(with_default_order(type_, None)) for type_ in types]
+    keys = [comparison_key(with_default_order(type_, None), only_equality=True) for type_ in types]
     if not any(keys):
         return tuple
     return lambda row: tuple([value if key is None or value is None else key(value) for key, value in zip(keys, row)])

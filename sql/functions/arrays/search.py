@@ -22,7 +22,7 @@ Types = Sequence[SqlType]
 
 def item_key(type_: SqlType) -> Callable[[Any], Any]:
     """Return the function whose results are equal if the items of an array type are.  It accepts NULL."""
-    key = comparison_key(type_.element or type_)
+    key = comparison_key(type_.element or type_, only_equality=True)
     return (lambda item: item) if key is None else lambda item: None if item is None else key(item)
 
 

@@ -114,7 +114,7 @@ def _among(
 
 
 def _compares_directly(type_: SqlType | None) -> bool:
-    return type_ is not None and type_.element is None and not type_.is_row and comparison_key(type_) is None
+    return type_ is not None and type_.element is None and not type_.is_row and comparison_key(type_, only_equality=True) is None
 
 
 def _only_match(pattern: str, form: Form) -> str | None:

@@ -89,4 +89,4 @@ def write_out_keys(select: Relational) -> Relational:
 def _keyed_values(select: Select) -> list[Scalar]:
     """Return the values of ORDER BY and DISTINCT ON that the engine compares by a key."""
     values = [*sorted_values(select.order), *select.distinct_on]
-    return [value for value in values if value.type.has_spellings or value.type.is_array]
+    return [value for value in values if value.type.has_sort_key or value.type.is_array]

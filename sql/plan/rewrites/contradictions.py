@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.ir.evaluate import compile_scalar, pair_key
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped
 from dsdb.sql.ir.relational import Compound, Derived, JoinSide, Relational, Select, SetOperator, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import columns_in
@@ -115,7 +115,7 @@ def _test_of(condition: Scalar, context: Context) -> _Test | None:
         if not isinstance(named, ColumnRef) or not all(map(context.knows, operands)):
             return None
         has_key = comparison_key(subject.type) is not None
-        if not has_key and any(pair_key(subject, each) for each in operands):
+        if not has_key and any(comparison_key(each.type) for each in operands):
             return None
         return _Test((named.name, subject.type if has_key else None), subject, comparator, operands)
 

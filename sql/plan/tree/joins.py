@@ -321,10 +321,10 @@ class _JoinSearch:
 
 
 def _may_merge(keys: tuple[Scalar, Scalar], sorted_by: Scalar) -> bool:
-    """Tell whether a join's keys are columns whose datums compare directly, and the outer one orders the rows."""
+    """Tell whether a join's keys are columns whose equal values have equal datums, and the outer one orders the rows."""
     ours, theirs = keys
     are_columns = column_of(theirs) is not None and column_of(ours) is not None and column_of(ours) == column_of(sorted_by)
-    return are_columns and ours.type.kind is theirs.type.kind and not any(comparison_key(key.type) for key in keys)
+    return are_columns and ours.type.kind is theirs.type.kind and not any(comparison_key(key.type, only_equality=True) for key in keys)
 
 
 def _nodes(conditions: Iterable[_Condition]) -> tuple[Scalar, ...]:

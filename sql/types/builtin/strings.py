@@ -9,6 +9,7 @@ from dsdb.sql.errors import CharacterError, InvalidParameterError, StringTruncat
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.collation import collation_key, order_of
 from dsdb.sql.types.encodings import decode_value
+from dsdb.sql.types.key_forms import unpadded
 from dsdb.sql.types.sql_type import LENGTH_BYTES, TEXT, Conversion, SqlType, TypeDefinition, TypeName, define_types
 from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum
@@ -75,11 +76,11 @@ class _Varchar(Text):
 class _Char(_Varchar):
     """Padded with blanks, which a cast to another type of text removes.
 
-    Without a length it is BPCHAR, whose values keep any number of trailing blanks, and are compared without them.
+    Values are compared without their trailing blanks, so 'a' comes before 'a' and a tab.  Equal values of CHAR(n) have equal datums, and
+    only their order needs a key.  Without a length it is BPCHAR, whose values keep any number of trailing blanks.
     """
 
     is_padded = True
-    is_key_order = False
 
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
         return with_length(self.name, arguments or [1])
@@ -90,11 +91,14 @@ class _Char(_Varchar):
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes] | None:
         return super().key_bytes(type_) or (None if type_.length else lambda text: text.rstrip(" ").encode())
 
+    def sort_key(self, type_: SqlType) -> Conversion | None:
+        return self.key_bytes(type_) or unpadded
+
     def engine_key(self, text: str, type_: SqlType) -> str | None:
         return super().engine_key(text, type_) or f"encode({self.engine_to_text(text, type_, '')})"
 
     def text_cast(self, type_: SqlType) -> Callable[[Any], str]:
-        return lambda value: str(value).rstrip(" ")
+        return unpadded
 
     def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         return f"rtrim({text}, ' ')"

@@ -46,6 +46,10 @@ def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None
         ("(tr ILIKE 'i')::text", True),
         ("(tr ~ 'i')::text", True),
         ("(s::text[])[1]", True),
+        ("(c > 'a')::text", True),
+        ("greatest(c, 'a')", True),
+        ("(s::char(2) BETWEEN 'a' AND 'b')::text", True),
+        ("(c = 'a' AND id > 0 OR c NOT IN ('b', 'e') OR c <> 'd' OR c IS NULL)::text", False),
         ("(ARRAY[s]::text[])[1]", False),
         ("substring(s FROM 1 FOR 3)", False),
         ("(s ILIKE 'i' OR s ~ 'i')::text", False),
@@ -56,7 +60,7 @@ def test_indexes_on_corrected_patterns_wait_for_reindex(key: str, is_outdated: b
     async def run() -> None:
         database, session, query = LocalDatabase(), SessionState(), f"EXPLAIN SELECT id FROM t WHERE {key} = 'x'"
         await database.found()
-        await database.run(session, 'CREATE TABLE t (id INT PRIMARY KEY, s TEXT, tr TEXT COLLATE "tr-x-icu")')
+        await database.run(session, 'CREATE TABLE t (id INT PRIMARY KEY, s TEXT, c CHAR(2), tr TEXT COLLATE "tr-x-icu")')
         with monkeypatch.context() as released:
             released.setattr(indexes, "newly_filled", lambda table, index, catalog: index)
             await database.run(session, f"CREATE INDEX matched ON t (({key}))")
