@@ -166,7 +166,6 @@ async def measure(chosen: Mapping[str, Callable[[], Form]], report: Callable[[st
             await trio.sleep(0.02)
             report(name, Result(took_s, watch.longest_s, reader, error))
         gc.enable()
-        gc.unfreeze()
         nursery.cancel_scope.cancel()
 
 

@@ -1,7 +1,5 @@
 """No statement blocks the event loop for long.  The test measures CPU time of the loop's thread, which does not depend on other load."""
 
-import gc
-
 import pytest
 import trio
 
@@ -23,9 +21,6 @@ def test_the_event_loop_keeps_running_beside_heavy_statements() -> None:
             errors[name] = result.error
 
     watch, made = StepWatch(), forms(scale=0.2)
-    # Otherwise a step could include the garbage collection of earlier tests' objects.
-    gc.collect()
-    gc.freeze()
     trio.run(measure, {name: made[name] for name in TRIED}, note, watch, instruments=[watch])
     assert not errors
     assert not long_steps
