@@ -2,13 +2,13 @@
 
 After `install`, `subprocess` does this for `dsdb` and for the programs in MODULES, SCRIPTS and PROGRAMS.  The new process is a child of
 the caller, with the given arguments, environment, directory and standard streams.  Other commands start as usual, as do all commands on
-systems other than Linux or within `fresh`.
+systems other than Linux.  A program that starts dsdb processes itself gets a copy of the forking process as its child, and forks too.
 
     pytest ── socket ──▸ main: imports dsdb once ── fork ──▸ short-lived ── fork ──▸ dsdb start …, adopted by pytest
 """
 
-import contextlib
 import ctypes
+import fcntl
 import gc
 import importlib
 import json
@@ -19,13 +19,17 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parent.parent
+DRIVERS = ("tests.migrate.moving_site", "tests.released.rolling_upgrade")
+"""Modules that start dsdb processes."""
 MODULES = (
+    *DRIVERS,
     "dsdb.cli",
+    "dsdb.cli.machine",
     "dsdb.testing.node_main",
     "tests.cluster.broken_node",
     "tests.cluster.exchange_node",
@@ -38,14 +42,14 @@ MODULES = (
 SCRIPTS = (str(ROOT / "tests/faults/node_main.py"),)
 PROGRAMS = ROOT / "tests/released"
 """Folder of scripts, which tests also copy.  The `dsdb` processes that they start are forked, too."""
-DEMO = ["-m", "dsdb.cli", "demo"]
-"""A command whose nodes are forked, too."""
 COMMANDS = ("dsdb", str(Path(sys.executable).with_name("dsdb")))
 IMPORTS = ("dsdb.cli.start", "dsdb.cli.shell.command", "dsdb.cli.import_export", "dsdb.cli.cert", "dsdb.driver.cursor")
 """Modules that nodes and commands import, directly or through others."""
-OPTIONS = {"stdin", "stdout", "stderr", "text", "env", "cwd", "process_group"}
+OPTIONS = {"stdin", "stdout", "stderr", "text", "env", "cwd", "process_group", "pass_fds"}
 """Supported options of `subprocess.Popen`.  With any other, a command starts as usual."""
 REQUEST_BYTES_MAX = 100_000
+FILES_MAX = 8
+"""Open files that a new process gets, with its standard streams."""
 PR_SET_CHILD_SUBREAPER = 36
 """Option of prctl(2) that makes a process the parent of orphaned descendants."""
 
@@ -73,11 +77,11 @@ class Forker:
         its.close()
         return forker
 
-    def fork(self, arguments: Sequence[str], directory: str, environment: Mapping[str, str], streams: Sequence[int]) -> int:
-        """Start a process, and return its id."""
-        request = json.dumps([arguments, directory, dict(environment)]).encode()
+    def fork(self, arguments: Sequence[str], directory: str, environment: Mapping[str, str], files: Mapping[int, int]) -> int:
+        """Start a process, and return its id.  files: for each of its file descriptors, that of the caller."""
+        request = json.dumps([arguments, directory, dict(environment), list(files)]).encode()
         with self._lock:
-            socket.send_fds(self._socket, [request], streams)
+            socket.send_fds(self._socket, [request], list(files.values()))
             answer = self._socket.recv(REQUEST_BYTES_MAX)
         if not answer:
             raise RuntimeError("the process that forks has ended")
@@ -88,14 +92,15 @@ class Popen(subprocess.Popen):  # type: ignore[type-arg]
     """A `subprocess.Popen` that forks if possible."""
 
     forker: Forker | None = None
-    is_fresh = False
 
     def __init__(self, args: Any, **options: Any) -> None:
-        self._is_forked = not Popen.is_fresh and options.keys() <= OPTIONS and _arguments(args) is not None
+        self._is_forked = options.keys() <= OPTIONS and _arguments(args) is not None
         if self._is_forked:
             if Popen.forker is None:
                 Popen.forker = Forker.start()
-            self._is_forked = _of_python(options.get("env") or os.environ) == Popen.forker.environment
+            # The supervisor of a machine gives its own path to its members.
+            own = Popen.forker.environment
+            self._is_forked = _of_python(options.get("env") or os.environ) in (own, own | {"PYTHONPATH": os.pathsep.join(sys.path)})
         self._group: int | None = options.get("process_group")
         super().__init__(args, **options)
 
@@ -104,9 +109,10 @@ class Popen(subprocess.Popen):  # type: ignore[type-arg]
             super()._execute_child(args, *others)  # type: ignore[misc]
             return
         assert Popen.forker is not None
-        directory, environment, pipes = others[4], others[5], others[9:15]
-        streams = [given if given != -1 else own for own, given in enumerate((pipes[0], pipes[3], pipes[5]))]
-        self.pid = Popen.forker.fork(_arguments(args) or [], str(directory or Path.cwd()), environment or os.environ, streams)
+        passed, directory, environment, pipes = others[3], others[4], others[5], others[9:15]
+        files = {own: given if given != -1 else own for own, given in enumerate((pipes[0], pipes[3], pipes[5]))}
+        files |= {file: file for file in passed}
+        self.pid = Popen.forker.fork(_arguments(args) or [], str(directory or Path.cwd()), environment or os.environ, files)
         if self._group is not None:
             os.setpgid(self.pid, self._group)
         self._child_created = True
@@ -117,16 +123,6 @@ def install() -> None:
     """Make `subprocess` fork from now on."""
     if sys.platform == "linux":
         subprocess.Popen = Popen  # type: ignore[misc]
-
-
-@contextlib.contextmanager
-def fresh() -> Iterator[None]:
-    """Start processes without forking, as users do."""
-    Popen.is_fresh = True
-    try:
-        yield
-    finally:
-        Popen.is_fresh = False
 
 
 def _arguments(command: Any) -> list[str] | None:
@@ -151,17 +147,26 @@ def _of_python(environment: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in environment.items() if name.startswith("PYTHON")}
 
 
+def _starts_processes(arguments: list[str]) -> bool:
+    match arguments:
+        case ["-m", "dsdb.cli", *words]:
+            return words[:1] == ["demo"] or "--processes" in words
+        case ["-m", module, *_]:
+            return module in DRIVERS
+    return _is_program(arguments[0])
+
+
 def _wait_for_request(asked: socket.socket) -> tuple[list[str], str, dict[str, str]]:
     """Fork a process for each request.  Return only in the new process, with its arguments, directory and environment."""
     while True:
-        request, streams, _, _ = socket.recv_fds(asked, REQUEST_BYTES_MAX, 3)
+        request, files, _, _ = socket.recv_fds(asked, REQUEST_BYTES_MAX, FILES_MAX)
         if not request:
             os._exit(0)  # the client has ended
         between = os.fork()
         if between:
             os.waitpid(between, 0)
-            for stream in streams:
-                os.close(stream)
+            for file in files:
+                os.close(file)
             continue
         between = os.getpid()
         if os.fork():
@@ -170,11 +175,19 @@ def _wait_for_request(asked: socket.socket) -> tuple[list[str], str, dict[str, s
             time.sleep(0.0002)
         asked.send(str(os.getpid()).encode())
         asked.close()
-        for own, stream in enumerate(streams):
-            os.dup2(stream, own)
-            os.close(stream)
-        arguments, directory, environment = json.loads(request)
+        arguments, directory, environment, numbers = json.loads(request)
+        _renumber(files, numbers)
         return arguments, directory, environment
+
+
+def _renumber(files: list[int], numbers: list[int]) -> None:
+    # A file may have arrived under the number that another one must get.
+    copies = [fcntl.fcntl(file, fcntl.F_DUPFD, max(numbers) + 1) for file in files]
+    for file in files:
+        os.close(file)
+    for copy, number in zip(copies, numbers, strict=True):
+        os.dup2(copy, number)
+        os.close(copy)
 
 
 def main() -> None:
@@ -183,7 +196,7 @@ def main() -> None:
     gc.collect()
     gc.freeze()
     arguments, directory, environment = _wait_for_request(socket.socket(fileno=int(sys.argv[1])))
-    if _is_program(arguments[0]) or arguments[:3] == DEMO:
+    if _starts_processes(arguments):
         asking, asked = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         if os.fork():
             asked.close()

@@ -57,8 +57,15 @@ def parent_of(pid: int) -> int | None:
     return None
 
 
+def is_member(pid: int, machine: NodeProcess) -> bool:
+    """Unlike the supervisor's other children (`tests.forked`), a member has its own process group in the supervisor's session."""
+    with suppress(OSError):
+        return parent_of(pid) == machine.pid and os.getpgid(pid) == pid != os.getsid(pid)
+    return False
+
+
 def members_of(machine: NodeProcess) -> list[int]:
-    return sorted(int(path.name) for path in Path("/proc").glob("[0-9]*") if parent_of(int(path.name)) == machine.pid)
+    return sorted(int(path.name) for path in Path("/proc").glob("[0-9]*") if is_member(int(path.name), machine))
 
 
 def gateway_of(connection: Any) -> int:

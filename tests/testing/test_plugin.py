@@ -46,6 +46,12 @@ def test_users(marker, django_user_model):
     django_user_model.objects.create(username="ada")
     assert django_user_model.objects.count() == 1
 """
+FORKING = """
+from tests import forked
+
+forked.install()
+"""
+"""Saves the imports of a dozen nodes.  Other tests start theirs as users do."""
 KILLED = """
 import os, pathlib, signal
 
@@ -105,7 +111,7 @@ def test_the_examples_with_databases(tmp_path: Path, arguments: tuple[str, ...])
 
 @pytest.mark.long
 def test_the_examples_with_clusters(tmp_path: Path) -> None:
-    check_passed(run_pytest(tmp_path, examples("test_failover.py", "test_five_nodes.py")), 2)
+    check_passed(run_pytest(tmp_path, examples("test_failover.py", "test_five_nodes.py") | {"conftest.py": FORKING}), 2)
 
 
 @pytest.mark.long
