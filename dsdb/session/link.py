@@ -9,6 +9,7 @@ Invariants:
 
 import os
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 
 import pyarrow as pa
@@ -17,6 +18,7 @@ import trio
 from dsdb.env.network import TcpStream
 from dsdb.session.limits import SessionLimits
 
+_LINGER_STEPS = 10
 _HAS_SOCKET_FILES = os.name == "posix"
 
 
@@ -63,15 +65,22 @@ class Link:
 
 async def send_last(stream: trio.abc.Stream, data: bytes, limits: SessionLimits) -> None:
     """Send the last message, and wait briefly for the client to disconnect.  Closing with unread input could discard the message."""
-    with trio.move_on_after(limits.linger_seconds):
-        try:
+
+    async def send() -> None:
+        with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             await stream.send_all(data)
             if isinstance(stream, trio.abc.HalfCloseableStream):
                 await stream.send_eof()
             while await stream.receive_some(limits.read_bytes):
                 pass
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send)
+        # A pause of the node uses up only one step.  With one deadline, it could cancel the send before that has begun.
+        for _ in range(_LINGER_STEPS):
+            await trio.sleep(limits.linger_seconds / _LINGER_STEPS)
+        nursery.cancel_scope.cancel()
 
 
 async def read_some(stream: trio.abc.Stream, limits: SessionLimits) -> bytes:

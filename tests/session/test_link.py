@@ -7,7 +7,8 @@ import trio
 import trio.testing
 
 from dsdb.env.network import TcpStream
-from dsdb.session.link import Link
+from dsdb.session.limits import SessionLimits
+from dsdb.session.link import Link, send_last
 
 PARTS = [bytes([number % 251]) * (number % 3_001) for number in range(2_500)]
 """More parts than one system call accepts, some of them empty."""
@@ -43,3 +44,19 @@ def test_a_closed_connection_is_noticed() -> None:
                 await Link(near, read_bytes=1_000).send_parts(PARTS)
 
     trio.run(main)
+
+
+def test_a_pause_of_the_node_does_not_lose_the_last_message() -> None:
+    clock = trio.testing.MockClock(autojump_threshold=0)
+
+    async def main() -> None:
+        near, far = trio.testing.memory_stream_pair()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(send_last, near, b"last", SessionLimits())
+            await trio.lowlevel.checkpoint()
+            clock.jump(60)
+        await near.aclose()
+        assert await far.receive_some() == b"last"
+
+    for _ in range(10):  # trio chooses the order of the tasks at random
+        trio.run(main, clock=clock)
