@@ -78,7 +78,10 @@ def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
     if not node.args.get("conflict_keys"):
         return tuple(unique)
     wanted, given = _inferred(write, node)
-    found = [index for index in unique if not index.is_exclusive and _matches(write, index, wanted, given)]
+    usable = [(index, keys) for index in unique if not index.is_exclusive and (keys := _keys(write, index, wanted, given))]
+    found = [index for index, keys in usable if keys == wanted]
+    # Released versions ignore the collations and modifiers within an expression, and take VARCHAR for TEXT.
+    found = found or [index for index, keys in usable if set(map(_outline, keys)) == set(map(_outline, wanted))]
     if not found and not write.state.context.is_validating:
         raise InvalidColumnReferenceError("there is no unique or exclusion constraint matching the ON CONFLICT specification")
     return tuple(found)
@@ -102,8 +105,13 @@ def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | Scalar], li
     )
 
 
-def _matches(write: WriteBinder, entries: IndexEntries, wanted: set[int | Scalar], given: list[Scalar]) -> bool:
-    """Tell whether an index has the wanted keys, and has all rows that satisfy some conditions."""
+def _outline(key: int | Scalar) -> object:
+    """Return a value that is equal for keys whose types differ only in details."""
+    return key if isinstance(key, int) else (type(key), key.signature(), key.type.kind, *map(_outline, key.operands))
+
+
+def _keys(write: WriteBinder, entries: IndexEntries, wanted: set[int | Scalar], given: list[Scalar]) -> set[int | Scalar]:
+    """Return the keys of an index; none if it cannot have the wanted ones, or may lack rows that satisfy some conditions."""
     index, table, columns = entries.index, write.table, write.relation.source.columns
     scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
     computed = {each.column_id: write.binder.bind_stored(each.text, Use.INDEX_KEY, table, scope) for each in index.expressions}
@@ -118,4 +126,5 @@ def _matches(write: WriteBinder, entries: IndexEntries, wanted: set[int | Scalar
         [operand] = key.operands
         return ids[operand.name] if isinstance(operand, ColumnRef) else operand
 
-    return set(map(uncollated, keys)) == wanted and all(follows(part, given) for part in conjuncts_of(needed))
+    found = set(map(uncollated, keys))
+    return found if len(found) == len(wanted) and all(follows(part, given) for part in conjuncts_of(needed)) else set()

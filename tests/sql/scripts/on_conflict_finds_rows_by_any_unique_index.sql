@@ -102,3 +102,20 @@ id | a | b | c
 13 | NULL | NULL | 3
 21 | 2 | m | 1
 SELECT 7
+
+# An expression need not repeat the collations and the types of texts within that of an index.
+CREATE TABLE spelled (t TEXT, v VARCHAR(10)); CREATE UNIQUE INDEX ON spelled (lower(t COLLATE "C")); CREATE UNIQUE INDEX ON spelled (coalesce(v, '')); INSERT INTO spelled VALUES ('a', NULL);
+---
+CREATE TABLE
+CREATE INDEX
+CREATE INDEX
+INSERT 0 1
+
+INSERT INTO spelled VALUES ('A', 'x') ON CONFLICT (lower(t)) DO NOTHING; INSERT INTO spelled VALUES ('b', '') ON CONFLICT (coalesce(v, ''::text)) DO NOTHING;
+---
+INSERT 0 0
+INSERT 0 0
+
+INSERT INTO spelled VALUES ('A', 'x') ON CONFLICT (upper(t)) DO NOTHING;
+---
+42P10 there is no unique or exclusion constraint matching the ON CONFLICT specification
