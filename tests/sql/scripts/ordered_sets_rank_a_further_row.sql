@@ -43,3 +43,12 @@ SELECT rank(2) WITHIN GROUP (ORDER BY x) FROM t WHERE x <> ALL (VALUES (2), (3))
 rank
 3
 SELECT 1
+
+# A key in a sub-query of a direct argument is NULL in a grouping set that lacks it.
+SELECT a, rank((SELECT a)) WITHIN GROUP (ORDER BY b) FROM generate_series(1, 2) a, generate_series(0, 2) b GROUP BY ROLLUP (a) ORDER BY a;
+---
+a | rank
+1 | 2
+2 | 3
+NULL | 7
+SELECT 3
