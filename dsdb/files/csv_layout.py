@@ -15,9 +15,9 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.errors import DataError, ProgrammingError
-from dsdb.files.csv_grammar import CsvForm, Field, QuoteError, fields, records
 from dsdb.files.options import FileOptions
 from dsdb.files.text_pieces import quote_fault
+from dsdb.protocol.delimited import Dialect, Field, QuoteError
 from dsdb.sql.text.plurals import counted
 
 _CANDIDATES = (b",", b";", b"\t", b"|")
@@ -41,7 +41,7 @@ class CsvLayout(msgspec.Struct, frozen=True, kw_only=True):
     surplus: how many more fields each row of data has, which are empty; negative if the header has empty ones that the rows lack.
     """
 
-    form: CsvForm
+    dialect: Dialect
     names: tuple[str, ...]
     width: int
     begin: int
@@ -56,49 +56,50 @@ def layout_of(name: str, data: bytes, options: FileOptions, known: Sequence[str]
     data: the first lines of the file.  known: names that the header may have.  width: expected number of columns, 0 if unknown.
     Raises DataError, ProgrammingError.
     """
-    form = CsvForm(options.delimiter.encode(), options.quote.encode(), options.escape.encode())
+    dialect = Dialect(options.delimiter.encode(), options.quote.encode(), options.escape.encode())
     begin = _offset_after_lines(data, options.skip)
     excel = _EXCEL_LINE.match(data, begin)
     if excel is not None:
         begin = excel.end()
     if options.finds_delimiter:
-        delimiter = excel[1] if excel is not None else _delimiter(name, data, begin, form, options, known, width)
-        form = msgspec.structs.replace(form, delimiter=delimiter)
-    rows = first_rows(data, begin, form)
+        delimiter = excel[1] if excel is not None else _delimiter(name, data, begin, dialect, options, known, width)
+        dialect = msgspec.structs.replace(dialect, delimiter=delimiter)
+    rows = first_rows(data, begin, dialect)
     if not rows:
-        return _without_rows(name, data, begin, form, 0 if options.header else width)
+        return _without_rows(name, data, begin, dialect, 0 if options.header else width)
     if not options.header:
         surplus = _surplus(rows, width) if width and options.format == "csv" else 0
-        return CsvLayout(form=form, names=(), width=width or len(rows[0].fields), begin=begin, surplus=surplus)
+        return CsvLayout(dialect=dialect, names=(), width=width or len(rows[0].fields), begin=begin, surplus=surplus)
     if _is_padded(rows):
-        form = msgspec.structs.replace(form, is_padded=True)
-        rows = first_rows(data, begin, form)
+        dialect = msgspec.structs.replace(dialect, is_padded=True)
+        rows = first_rows(data, begin, dialect)
         if not rows:
-            return _without_rows(name, data, begin, form, 0)
+            return _without_rows(name, data, begin, dialect, 0)
     surplus = _surplus_below(rows) if options.format == "csv" else 0
     if not (options.ignores_extra and {one.lower() for one in known} & {one.lower() for one in rows[0].names}):
         _check_header(name, _cut(rows) if surplus else rows, known)
     header = rows[0]
     names = tuple(header.names)
     undecoded = next((field.text for field in header.fields if field.text.decode(errors="replace").encode() != field.text), None)
-    return CsvLayout(form=form, names=names, width=len(names), begin=header.end, line=header.line, surplus=surplus, undecoded=undecoded)
+    return CsvLayout(
+        dialect=dialect, names=names, width=len(names), begin=header.end, line=header.line, surplus=surplus, undecoded=undecoded
+    )
 
 
-def _without_rows(name: str, data: bytes, begin: int, form: CsvForm, width: int) -> CsvLayout:
+def _without_rows(name: str, data: bytes, begin: int, dialect: Dialect, width: int) -> CsvLayout:
     """Return the layout of a file whose first row is empty or invalid.  width: 0 if only that row could determine it.  Raises DataError."""
     rest = data[begin:]
     if not rest.strip():
         # In a file with one column, an empty line is a row with NULL.
-        return CsvLayout(form=form, names=(), width=width, begin=begin if width == 1 else len(data))
+        return CsvLayout(dialect=dialect, names=(), width=width, begin=begin if width == 1 else len(data))
     try:
-        for begin_at, end in records(rest, form):
-            if rest[begin_at:end].strip():
+        for record in dialect.records(rest):
+            if record[1].strip():
                 break
     except QuoteError as error:
         if not width or error.end is not None:
-            place = len(fields(rest, rest.rfind(b"\n", 0, error.offset) + 1, error.offset, form))
-            raise quote_fault(name, str(place), error, rest, data.count(b"\n", 0, begin) + 1) from None
-    return CsvLayout(form=form, names=(), width=width, begin=begin)
+            raise quote_fault(name, str(error.place), error, rest, data.count(b"\n", 0, begin) + 1) from None
+    return CsvLayout(dialect=dialect, names=(), width=width, begin=begin)
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -114,15 +115,15 @@ class Row(msgspec.Struct, frozen=True):
         return [field.text.decode(errors="replace").strip() for field in self.fields]
 
 
-def first_rows(data: bytes, begin: int, form: CsvForm) -> list[Row]:
+def first_rows(data: bytes, begin: int, dialect: Dialect) -> list[Row]:
     """Return the first rows that are not empty, up to an invalid one.  Reading the data will report its error."""
     rows: list[Row] = []
-    rest, line = data[begin:], data.count(b"\n", 0, begin) + 1
+    line = data.count(b"\n", 0, begin) + 1
     with contextlib.suppress(QuoteError):
-        for start, end in records(rest, form):
-            if rest[start:end].strip():
-                rows.append(Row(line, begin + end, fields(rest, start, end, form)))
-            line += rest.count(b"\n", start, end)
+        for record in dialect.records(data[begin:]):
+            if record[1].strip():
+                rows.append(Row(line, begin + record.end(), dialect.fields(record[1])))
+            line += record[0].count(b"\n")
             if len(rows) == _SAMPLE_ROWS:
                 break
     return rows
@@ -166,15 +167,15 @@ def _offset_after_lines(data: bytes, count: int) -> int:
     return at
 
 
-def _delimiter(name: str, data: bytes, begin: int, form: CsvForm, options: FileOptions, known: Sequence[str], width: int) -> bytes:
+def _delimiter(name: str, data: bytes, begin: int, dialect: Dialect, options: FileOptions, known: Sequence[str], width: int) -> bytes:
     """Detect the delimiter.  Raises ProgrammingError if two are equally likely."""
     if width == 1:
-        return form.delimiter
+        return dialect.delimiter
     folded = {one.lower() for one in known}
-    fitting, best, rows_best = [], form.delimiter, 0
+    fitting, best, rows_best = [], dialect.delimiter, 0
     ending = []
-    for delimiter in dict.fromkeys((form.delimiter, *_CANDIDATES)):
-        rows = first_rows(data, begin, msgspec.structs.replace(form, delimiter=delimiter))
+    for delimiter in dict.fromkeys((dialect.delimiter, *_CANDIDATES)):
+        rows = first_rows(data, begin, msgspec.structs.replace(dialect, delimiter=delimiter))
         if not rows:
             continue
         names = [one.lower() for one in rows[0].names]
@@ -193,16 +194,16 @@ def _delimiter(name: str, data: bytes, begin: int, form: CsvForm, options: FileO
     fitting = [one for one in fitting if one not in ending] or fitting
     if len(fitting) < 2:
         return fitting[0] if fitting else best
-    if form.delimiter not in fitting or (not options.header and _has_decimal_commas(data, begin, form)):
+    if dialect.delimiter not in fitting or (not options.header and _has_decimal_commas(data, begin, dialect)):
         found = " or ".join("a tab" if one == b"\t" else repr(one.decode()) for one in fitting)
         raise ProgrammingError(f"{name}: the delimiter may be {found}", hint="Give the DELIMITER.")
-    return form.delimiter
+    return dialect.delimiter
 
 
-def _has_decimal_commas(data: bytes, begin: int, form: CsvForm) -> bool:
+def _has_decimal_commas(data: bytes, begin: int, dialect: Dialect) -> bool:
     """Return whether every comma may be a decimal separator."""
-    rows = first_rows(data, begin, msgspec.structs.replace(form, delimiter=b";"))
-    return form.delimiter == b"," and all(
+    rows = first_rows(data, begin, msgspec.structs.replace(dialect, delimiter=b";"))
+    return dialect.delimiter == b"," and all(
         b"," not in f.text or _DECIMAL_COMMA.fullmatch(f.text.strip()) for row in rows for f in row.fields
     )
 

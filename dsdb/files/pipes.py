@@ -19,14 +19,14 @@ from collections.abc import Sequence
 from typing import IO, Any
 
 from dsdb.errors import DataError, ProgrammingError
-from dsdb.files.csv_grammar import CsvForm
 from dsdb.files.csv_layout import first_rows
 from dsdb.files.writing import Sink
+from dsdb.protocol.delimited import Dialect
 from dsdb.sql.types.sql_type import SqlType
 
 _CHARACTERS = 1 << 20
 _SAMPLE_BYTES = 1 << 20
-_COMMAS = CsvForm(b",", b'"')
+_COMMAS = Dialect(b",", b'"')
 _PG_DUMP = re.compile(r'COPY (?P<schema>(?:\w+|"[^"]+")\.)?(?:\w+|"[^"]+") \(.+\) FROM stdin;?', re.DOTALL)
 """A statement of pg_dump.  Before version 11 it left out the schema, which also other programs do, and these may write csv."""
 _HINT = "Give the FORMAT: csv or text (PostgreSQL's)."

@@ -14,8 +14,9 @@ from dsdb.files.json_pieces import JsonPieces
 from dsdb.files.locations import Location
 from dsdb.files.options import FileOptions
 from dsdb.files.sheets import SheetText
-from dsdb.files.text_pieces import BLOCK_BYTES, CsvPieces, Fault, PgTextPieces, Piece
+from dsdb.files.text_pieces import BLOCK_BYTES, DelimitedPieces, Fault, Piece
 from dsdb.files.text_values import ENCODING_HINT
+from dsdb.protocol.delimited import Dialect
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -46,14 +47,14 @@ class TextFile:
         if options.format == "jsonl":
             self.names: tuple[str, ...] = ()
             self.header_line = 1
-            self._rows: JsonPieces | CsvPieces = JsonPieces(file.name, stream)
+            self._rows: JsonPieces | DelimitedPieces = JsonPieces(file.name, stream)
             return
         data = stream.peek_rows(options.skip)
         sample = data[: data.rfind(b"\n") + 1] or data if len(data) >= BLOCK_BYTES // 2 else data
         layout = layout_of(file.name, sample, options, () if columns else known, len(columns) or width)
         self.header_line = layout.line
         # Semicolons as delimiters suggest that commas are decimal separators.
-        self._may_group = options.finds_delimiter and options.decimal is None and layout.form.delimiter == b";"
+        self._may_group = options.finds_delimiter and options.decimal is None and layout.dialect.delimiter == b";"
         if layout.undecoded is not None and not columns and not (known and options.ignores_extra):
             what = f"no {options.encoding or 'UTF-8'}: {layout.undecoded.decode(errors='backslashreplace')[:80]}"
             raise DataError(f"{file.name}, line {layout.line}: {what}", sqlstate="22P04", hint=ENCODING_HINT)
@@ -71,8 +72,8 @@ class TextFile:
         if not self.names and (data[layout.begin :].strip() or stream.has_more):
             hint = "Give SKIP (--skip): the number of lines above the header.  HEADER false (--no-header) if there is none."
             raise DataError(f"{file.name}, line {layout.line}: the header names no column", sqlstate="22P04", hint=hint)
-        reader = CsvPieces if options.is_csv else PgTextPieces
-        self._rows = reader(file.name, stream, layout.form, tuple(names), options.null, layout.begin)
+        dialect = layout.dialect if options.is_csv else Dialect(layout.dialect.delimiter, is_text=True)
+        self._rows = DelimitedPieces(file.name, stream, dialect, tuple(names), options.null, layout.begin)
 
     def _name_columns(self, layout: CsvLayout, columns: Sequence[str]) -> None:
         """Name the columns: as given, as in the header, or f0, f1 and so on."""

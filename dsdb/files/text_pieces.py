@@ -1,22 +1,20 @@
 """Reads csv and PostgreSQL's text format in pieces of whole rows, with each column as an array of texts.  JSON uses the same `Piece`.
 
-    file ─▶ UTF-8 (`encodings`) ─▶ about 1 MiB of whole records ─▶ pyarrow's csv reader, or msgspec ─▶ Piece
+    file ─▶ UTF-8 (`encodings`) ─▶ about 1 MiB of whole records ─▶ `dsdb.protocol.delimited`, or msgspec ─▶ Piece
 
 Invariants:
 - A piece can return each of its records with its original text and line, so that error messages need not read the file again.
 - Memory is bounded by the size of a piece.  It grows with long records, up to RECORD_BYTES_MAX.
 """
 
-import re
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from dsdb.errors import DataError
-from dsdb.files.csv_grammar import CsvForm, QuoteError, fields, plain, records, width_of
 from dsdb.files.encodings import Utf8Stream
-from dsdb.protocol.delimited import END_LINE, ESCAPE, split_columns, unescaped_column
+from dsdb.protocol.delimited import END_MARK, Dialect, QuoteError, count_lines
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -25,8 +23,6 @@ BLOCK_BYTES = 1 << 20
 RECORD_BYTES_MAX = 64 << 20
 """Limit of a record, far above that of a row.  A longer one is a quoted field without an end, or the file is not text."""
 
-_LINE_END = 10
-_TEXT_RECORD = re.compile(rb"(?:[^\\\n]|\\[\s\S]|(?!))*+(?:\n|\Z)")
 _QUOTES_ARE_TEXT = "QUOTE '' takes all quotes as text."
 
 
@@ -105,23 +101,16 @@ class Buffer:
     def take(self, size: int) -> bytes:
         """Remove and return the first bytes."""
         taken, self.data = self.data[:size], self.data[size:]
-        self.line += _lines_in(taken)
+        self.line += count_lines(taken)
         return taken
 
 
-def _lines_in(data: bytes) -> int:
-    """Count line ends.  NumPy is several times as fast as `bytes.count` if there are many."""
-    import numpy as np
+class DelimitedPieces:
+    """Reads the rows of a csv or text file.  names: of all its columns, in order.  begin: number of bytes before the first row."""
 
-    return int(np.count_nonzero(np.frombuffer(data, np.uint8) == _LINE_END))
-
-
-class CsvPieces:
-    """Reads the rows of a csv file.  names: names of all columns of the file, in order.  begin: number of bytes before the first row."""
-
-    def __init__(self, name: str, stream: Utf8Stream, form: CsvForm, names: Sequence[str], null: str, begin: int) -> None:
+    def __init__(self, name: str, stream: Utf8Stream, dialect: Dialect, names: Sequence[str], null: str, begin: int) -> None:
         self._name = name
-        self._form = form
+        self._dialect = dialect
         self._names = names
         self._width = len(names)
         self._null = null
@@ -133,141 +122,55 @@ class CsvPieces:
         buffer = self._buffer
         buffer.skip(self._begin)
         while buffer.data or not buffer.is_at_eof:
-            size, is_plain = self._whole_records()
-            if size:
-                line = buffer.line
-                yield self._piece(buffer.take(size), line, is_plain, wanted)
-            elif not buffer.is_at_eof:
-                buffer.fill()
-
-    def _whole_records(self) -> tuple[int, bool]:
-        """Return the length of the whole records in the buffer, and whether they are plain csv.  Raises DataError."""
-        import numpy as np
-
-        data, form, is_at_eof = self._buffer.data, self._form, self._buffer.is_at_eof
-        end = len(data) if is_at_eof else data.rfind(b"\n") + 1
-        if not form.is_padded and (not form.quote or data.find(form.quote, 0, end) < 0):
-            return end, True
-        if not form.is_padded and (not form.escape or data.find(form.escape, 0, end) < 0):
-            text = np.frombuffer(data, np.uint8, end)
-            marks = np.flatnonzero(text == form.quote[0])
-            if _are_plain(text, marks, form):
-                while len(marks) % 2 and end and not is_at_eof:
-                    # The last line end is in a quoted field, so the records end before it.
-                    end = data.rfind(b"\n", 0, marks[-1]) + 1
-                    marks = marks[: np.searchsorted(marks, end)]
-                if not len(marks) % 2:
-                    return end, True
-        return self._end_by_grammar(end), False
-
-    def _end_by_grammar(self, end: int) -> int:
-        """Find the end of the last whole record by the full grammar."""
-        buffer, found = self._buffer, 0
-        try:
-            for _, record_end in records(buffer.data, self._form, end):
-                found = record_end
-        except QuoteError as error:
-            if error.end is None and not buffer.is_at_eof:
-                return found
-            place = len(fields(buffer.data, found, error.offset, self._form)) - 1
-            column = f'"{self._names[place]}"' if place < self._width else str(place + 1)
-            raise quote_fault(self._name, column, error, buffer.data, buffer.line) from None
-        return found
-
-    def _piece(self, data: bytes, line: int, is_plain: bool, wanted: Sequence[str]) -> Piece:
-        import pyarrow as pa
-
-        form, ragged = self._form, 0
-        text = data if is_plain else plain(data, form)
-        try:
-            columns = self._split(text, wanted)
-        except pa.ArrowInvalid:
-            # Some rows have the wrong number of fields, or there are no rows.
-            text, ragged = self._without_ragged_rows(text, is_plain)
-            columns = self._split(text, wanted)
-        return Piece(
-            columns=columns,
-            rows=len(next(iter(columns.values()))),
-            records=lambda: _csv_records(data, line, form, self._width),
-            ragged=ragged,
-            width=self._width,
-        )
-
-    def _split(self, text: bytes, wanted: Sequence[str]) -> "dict[str, pa.Array]":
-        return split_columns(text, self._names, wanted, self._form.delimiter.decode(), self._form.quote.decode(), self._null)
-
-    def _without_ragged_rows(self, text: bytes, is_plain: bool) -> tuple[bytes, int]:
-        """Remove empty lines, and records with the wrong number of fields.  Returns the rest, and the number of the latter."""
-        form = self._form if is_plain else msgspec.structs.replace(self._form, escape=b"", is_padded=False)
-        widths = [(width_of(text, begin, end, form), begin, end) for begin, end in records(text, form)]
-        kept = [text[begin:end] for width, begin, end in widths if width == self._width or (self._width == 1 and not width)]
-        return b"".join(kept), sum(width not in (0, self._width) for width, _, _ in widths)
-
-
-class PgTextPieces(CsvPieces):
-    """Reads the rows of a file in PostgreSQL's text format, which is csv without quotes once no separator is escaped."""
-
-    def pieces(self, wanted: Sequence[str]) -> Iterator[Piece]:
-        """Yield the rows.  wanted: names of columns.  Raises DataError, OperationalError."""
-        buffer = self._buffer
-        buffer.skip(self._begin)
-        while buffer.data or not buffer.is_at_eof:
-            end = END_LINE.search(buffer.data)
-            size = len(buffer.data) if buffer.is_at_eof else _whole_lines(buffer.data)
-            line = buffer.line
-            if end is not None and end.start() <= size:
-                piece = self._text_piece(buffer.take(end.start()), line, wanted)
+            try:
+                size, is_plain = self._dialect.whole_records(buffer.data, is_last=buffer.is_at_eof)
+            except QuoteError as error:
+                column = f'"{self._names[error.place - 1]}"' if error.place <= self._width else str(error.place)
+                raise quote_fault(self._name, column, error, buffer.data, buffer.line) from None
+            if (end := self._dialect.end_mark_in(buffer.data[:size])) is not None:
+                piece = self._piece(end, is_plain, wanted)
                 if not buffer.is_at_eof:
                     buffer.fill()
-                if buffer.data[len(b"\\.") :].strip():
+                if buffer.data.removeprefix(END_MARK).strip():
                     piece.warnings.append(f"line {buffer.line}: \\. ends the rows, so the lines below it are left out")
                 yield piece
                 return
             if size:
-                yield self._text_piece(buffer.take(size), line, wanted)
+                yield self._piece(size, is_plain, wanted)
             elif not buffer.is_at_eof:
                 buffer.fill()
 
-    def _text_piece(self, data: bytes, line: int, wanted: Sequence[str]) -> Piece:
-        delimiter, text = self._form.delimiter, data
-        if b"\\" + delimiter in data or b"\\\n" in data or b"\\\r" in data:
-            respelled = {b"\n": b"\\n", b"\r": b"\\r", delimiter: b"\\x%02x" % delimiter[0]}
-            text = ESCAPE.sub(lambda match: respelled.get(match[0][1:], match[0]), data)
-        piece = self._piece(text, line, True, wanted)
-        piece.columns = {name: unescaped_column(column) for name, column in piece.columns.items()}
-        piece.records = lambda: _text_records(data, line, delimiter, self._width)
-        return piece
+    def _piece(self, size: int, is_plain: bool, wanted: Sequence[str]) -> Piece:
+        """Take whole records from the buffer."""
+        import pyarrow as pa
 
+        dialect, ragged, line = self._dialect, 0, self._buffer.line
+        data = self._buffer.take(size)
+        try:
+            columns = dialect.columns(data if is_plain else dialect.plain(data), self._names, wanted, self._null)
+        except pa.ArrowInvalid:
+            # Some rows have the wrong number of fields, or there are no rows.
+            widths = [(self._width_of(record[1]), record[0]) for record in dialect.records(data)]
+            kept = b"".join([text for width, text in widths if width == self._width])
+            ragged = sum(width not in (0, self._width) for width, _ in widths)
+            columns = dialect.columns(kept if is_plain else dialect.plain(kept), self._names, wanted, self._null)
+        rows = len(next(iter(columns.values())))
+        return Piece(columns=columns, rows=rows, records=lambda: self._records(data, line), ragged=ragged, width=self._width)
 
-def _whole_lines(data: bytes) -> int:
-    """Return the offset after the last line end that is not escaped."""
-    size = data.rfind(b"\n") + 1
-    while size > 1 and (len(data[: size - 1]) - len(data[: size - 1].rstrip(b"\\"))) % 2:
-        size = data.rfind(b"\n", 0, size - 1) + 1
-    return size
+    def _width_of(self, line: bytes) -> int:
+        """Return the number of fields of a line; 0 for a blank line that is no row.  In csv, a tab between fields is no blank."""
+        dialect = self._dialect
+        width = len(dialect.split(line))
+        is_blank = not line.strip() and (width == 1 or dialect.is_text or dialect.delimiter == b" ")
+        return 0 if is_blank and width != self._width else width
 
-
-def _text_records(data: bytes, line: int, delimiter: bytes, width: int) -> Iterator[Record]:
-    number = 0
-    for match in _TEXT_RECORD.finditer(data):
-        text = match[0].rstrip(b"\r\n")
-        if match[0] and (text or width == 1):
-            found = len(ESCAPE.sub(b"", text).split(delimiter))
-            yield Record(number if found == width else -1, line, found, text.decode(errors="replace"))
-            number += found == width
-        line += match[0].count(b"\n")
-
-
-def _are_plain(text: Any, marks: Any, form: CsvForm) -> bool:
-    """Return whether all quotes are at the beginning or the end of a field, or doubled within one."""
-    import numpy as np
-
-    beside = np.zeros(256, bool)
-    beside[[form.delimiter[0], form.quote[0], *b"\r\n"]] = True
-    opening, closing = marks[0::2], marks[1::2]
-    before = text[opening[1:] - 1] if len(opening) and not opening[0] else text[opening - 1]
-    behind = text[closing[:-1] + 1] if len(closing) and closing[-1] + 1 == len(text) else text[closing + 1]
-    return bool(beside[before].all() and beside[behind].all())
+    def _records(self, data: bytes, line: int) -> Iterator[Record]:
+        number = 0
+        for record in self._dialect.records(data):
+            if width := self._width_of(record[1]):
+                yield Record(number if width == self._width else -1, line, width, record[1].decode(errors="replace"))
+                number += width == self._width
+            line += record[0].count(b"\n")
 
 
 def quote_fault(name: str, column: str, error: QuoteError, data: bytes, first_line: int) -> DataError:
@@ -289,14 +192,3 @@ def quote_fault(name: str, column: str, error: QuoteError, data: bytes, first_li
     return DataError(
         f"{where}: {what}", sqlstate="22P04", hint=f"Quotes within a field are doubled; {escape}one may be missing. {_QUOTES_ARE_TEXT}"
     )
-
-
-def _csv_records(data: bytes, line: int, form: CsvForm, width: int) -> Iterator[Record]:
-    number = 0
-    for begin, end in records(data, form):
-        found = width_of(data, begin, end, form)
-        if found or width == 1:
-            is_row = found == width or (width == 1 and not found)
-            yield Record(number if is_row else -1, line, found, data[begin:end].decode(errors="replace").rstrip("\r\n"))
-            number += is_row
-        line += data.count(b"\n", begin, end)

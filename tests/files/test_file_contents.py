@@ -372,3 +372,19 @@ def test_a_stored_name_with_nul_is_read_with_a_sign(tmp_path: Path, monkeypatch:
         names = connection.execute("SELECT column_name FROM information_schema.columns WHERE table_name = 'old'").fetchall()
         assert names == [("nul␀name",)]
         assert connection.execute('SELECT "nul␀name" FROM old').fetchall() == [(1,)]
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "rows"),
+    [
+        # PostgreSQL refuses the blank lines, but released versions skip them.
+        ("1\tAnn\n\t\t\n \n2\tBo\n", "FORMAT text", ROWS),
+        ('"1",', "FORMAT csv", [(1, None)]),
+        ('1,5" pipe\n2,"a""' + "b\n" * 400 + '"\n', "FORMAT csv", [(1, '5" pipe'), (2, 'a"' + "b\n" * 400)]),
+    ],
+    ids=["tabs alone", "empty field at the end", "doubled quote in a field of several pieces"],
+)
+def test_irregular_lines_are_read(desk: Desk, text: str, options: str, rows: list[Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(text_files, "BLOCK_BYTES", 300)
+    desk.connection.execute(f"COPY t FROM '{desk.file('x.txt', text)}' ({options}, HEADER false)")
+    assert desk.rows() == rows

@@ -8,7 +8,8 @@ from contextlib import suppress
 import pyarrow as pa
 import pytest
 
-from dsdb.protocol.postgres import binary_rows, copy_rows
+from dsdb.protocol.delimited import Dialect
+from dsdb.protocol.postgres import binary_rows
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
 from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES
@@ -149,17 +150,22 @@ def test_lines_are_split_by_arrow_as_by_the_grammar(seed: int, monkeypatch: pyte
         data = damaged(b"".join([line[:-1] + end for line in lines]), pieces, chance)
         arguments = form, names, data, chance.choice((0, len(data), chance.randrange(len(data))))
         with monkeypatch.context() as patch:
-            patch.setattr(RowReader, "_read_plain", refuse)
+            patch.setattr(Dialect, "_plain_length", lambda *_, is_last: None)
+            patch.setattr(Dialect, "plain", lambda _, data: data)
+            patch.setattr(RowReader, "_has_regular_lines", lambda *_: False)
+            patch.setattr(RowReader, "_batch", batch_by_grammar)
             expected = outcome(read, *arguments)
         assert outcome(read, *arguments) == expected, arguments
 
 
-def refuse(*_: object) -> None:
-    raise pa.ArrowInvalid("the grammar is to read it")
+def batch_by_grammar(reader: RowReader, data: bytes) -> pa.RecordBatch:
+    rows = [list(map(reader._value, reader._dialect.fields(record[1]))) for record in reader._dialect.records(data)]
+    return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=reader._schema)
 
 
 def test_usual_escapes_and_line_ends_are_read_by_arrow(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(copy_rows._TextGrammar, "fields", None)
+    monkeypatch.setattr(Dialect, "fields", None)
+    monkeypatch.setattr(Dialect, "plain", None)
     [batch] = read_all(RowReader(parse_format("", is_from=True), "ab"), b"a\\\\n\\\\\t\\N\r\n\\n\\t\t\\\\N\r\n", 0)
     assert [column.to_pylist() for column in batch.columns] == [["a\\n\\", "\n\t"], [None, "\\N"]]
 

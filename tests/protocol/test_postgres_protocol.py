@@ -240,6 +240,7 @@ def test_rows_of_copy_round_trip(form: CopyFormat, monkeypatch: pytest.MonkeyPat
         (FORMATS[0], "1\n\\.\n2\n", ["1"]),
         (FORMATS[0], "a\\tb\\x41\\101\\q\r\n\\N\r\n", ["a\tbAAq", None]),
         (FORMATS[0], "\nx\n", ["", "x"]),
+        (FORMATS[0], "1\r\\.\r", ["1"]),
         (FORMATS[0], "\\303\\244\\\nb\n", ["ä\nb"]),
         (FORMATS[2], 'a"b,""c"d\n', ['ab,"cd']),
         (FORMATS[2], "a\rb\r", ["a", "b"]),
@@ -271,6 +272,12 @@ def test_rows_that_cannot_be_read_are_errors(form: CopyFormat, data: bytes) -> N
     reader.add(data.replace(b"%s", form.delimiter.encode()))
     with pytest.raises(CharacterError if re.search(rb"\xff|\0|303", data) else BadCopyFormatError):
         reader.finish()
+
+
+def test_the_end_mark_of_csv_may_complete_a_part() -> None:
+    reader = RowReader(FORMATS[2], ("a", "b"))
+    reader.add(b"1,2\n\\.\n")
+    assert [batch and batch.num_rows for batch in (reader.next_part(), reader.finish())] == [1, None]
 
 
 @given(st.binary(max_size=30), st.sampled_from(b"QPBDECHSXdcf"))

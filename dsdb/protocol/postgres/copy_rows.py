@@ -1,10 +1,6 @@
-r"""Reads and writes the rows of COPY, as text or as csv, by PostgreSQL's rules.
+"""Reads and writes the rows of COPY, as text or as csv, by PostgreSQL's rules.
 
-    text    a<TAB>b<TAB>\N        a backslash escapes the delimiter, the end of a line and itself
-    csv     a,"b, c",             a quote begins a quoted part anywhere in a field; an unquoted empty field is NULL
-
-The regular expressions of `_CsvGrammar` and `_TextGrammar` define the formats.  Arrow's reader is many times as fast, but it accepts empty
-lines and open quotes.  So it gets only parts that have been found to be plain (`dsdb.protocol.delimited`).
+`dsdb.protocol.delimited` splits them.  Here are COPY's options, and its errors for the rows that PostgreSQL refuses.
 
 Invariants:
 - Parts of the data may end anywhere.  At most one row more than a part is kept.
@@ -19,7 +15,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.protocol.delimited import CONTROL_CHARACTERS, END_LINE, has_character, split_columns, unescaped, unescaped_column
+from dsdb.protocol.delimited import CONTROL_CHARACTERS, END_MARK, Dialect, Field, QuoteError, count_lines, has_character, unescaped
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.values import encoder
@@ -27,7 +23,6 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.transfer.copy_format import ALL_COLUMNS, DEFAULT_MARK, CopyFormat
 from dsdb.sql.text.plurals import counted
-from dsdb.sql.types.array_format import repeated
 from dsdb.sql.types.bulk_printing import print_in_bulk
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.sql_type import SqlType
@@ -39,125 +34,10 @@ PART_BYTES = 1 << 20
 LINE_BYTES_MAX = 64 << 20
 """No row that can be stored has a longer text.  A longer one probably lacks a quote."""
 
-_LINE_END = r"(?:\r?\n|\r(?=[^\n]))"
-_END = b"\\."
-_DEFAULT = "\0"
-"""A field that asks for its column's default.  No value has this character."""
-
 
 def _literal(character: str) -> str:
     """Return a character as Python's and Arrow's regular expressions both read it."""
     return f"\\x{ord(character):02x}"
-
-
-class _CsvGrammar:
-    """The rows and fields of csv.  row: matches one with its end; rows: matches all that are complete."""
-
-    def __init__(self, form: CopyFormat, columns: Sequence[str]) -> None:
-        delimiter, quote, escape = _literal(form.delimiter), _literal(form.quote), _literal(form.escape)
-        self._form = form
-        # For each column: whether the text of NULL means NULL in quotes, and without.
-        self._nulls = [
-            (is_forced, not is_kept)
-            for is_forced, is_kept in zip(_named("FORCE_NULL", form.force_null, columns), _named("FORCE_NOT_NULL", form.not_null, columns))
-        ]
-        pair = f"{quote}{quote}" if quote == escape else f"{escape}[{quote}{escape}]?+"
-        inner = repeated(f"[^{quote}{escape}]++|{pair}")
-        line = repeated(f"[^{quote}\\r\\n]++|{quote}{inner}{quote}")
-        field = repeated(f"[^{quote}{delimiter}]++|{quote}{inner}{quote}")
-        self.row = re.compile(f"({line})(\\r\\n|\\n|\\r|\\Z)")
-        self.rows = re.compile(repeated(line + _LINE_END).encode())
-        self._field = re.compile(f"(?:\\A|{delimiter})({field})")
-        self._quoted, self._pair = re.compile(f"{quote}({inner}){quote}"), re.compile(f"{escape}([{quote}{escape}])")
-        # A whole field is quoted or not, with doubled quotes; a line is not empty.
-        some = f"(?:{quote}(?:[^{quote}]|{quote}{quote})*{quote}|[^{quote}{delimiter}\\r\\n]+)"
-        self._plain = f"^(?:(?:{some}|{some}?(?:{delimiter}{some}?)+)(?:\\r?\\n|$))*$"
-
-    def is_plain(self, data: bytes) -> bool:
-        """Tell whether Arrow's reader gives the same rows as this grammar."""
-        form = self._form
-        has_escapes = form.escape != form.quote and (form.escape.encode() in data or form.quote.encode() * 2 in data)
-        if form.force_null or form.not_null or form.default is not None or has_escapes or data.startswith(codecs.BOM_UTF8):
-            return False
-        if form.quote.encode() not in data:
-            return _has_plain_lines(data)
-        return bool(pc.match_substring_regex(pa.array([data], pa.large_binary()), self._plain)[0].as_py())
-
-    def values(self, fields: pa.Array) -> pa.Array:
-        """Return the values of a column that Arrow has read."""
-        return fields.view(pa.string())
-
-    def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
-        """Return the values of a line."""
-        form, found = self._form, list[str | None]()
-        for at, field in enumerate(self._field.findall(line) if form.quote in line else line.split(form.delimiter)):
-            is_quoted = form.quote in field
-            value = self._quoted.sub(lambda part: self._pair.sub(r"\1", part[1]), field) if is_quoted else field
-            if_quoted, if_unquoted = (False, True) if is_header or at >= len(self._nulls) else self._nulls[at]
-            value = _DEFAULT if field == form.default and not is_header else value
-            found.append(None if value == form.null and (if_quoted if is_quoted else if_unquoted) else value)
-        return found
-
-    def without_end(self, data: bytes, *, is_last: bool) -> bytes:
-        r"""Return the data without the line `\.`.  It counts only as the last line, because it may be a value."""
-        rest = data.rstrip(b"\r\n").removesuffix(_END)
-        is_end = is_last and data[len(rest) :].startswith(_END) and rest[-1:] in (b"", b"\n")
-        return rest if is_end and self.rows.fullmatch(rest) else data
-
-
-class _TextGrammar:
-    """The rows and fields of the format `text`, as of `_CsvGrammar`."""
-
-    def __init__(self, form: CopyFormat) -> None:
-        self._form = form
-        line, delimiter = repeated(r"[^\\\r\n]++|\\."), _literal(form.delimiter)
-        self.row = re.compile(f"({line})(\\r\\n|\\n|\\r|\\Z)", re.DOTALL)
-        self.rows = re.compile(repeated(line + _LINE_END).encode(), re.DOTALL)
-        self._field = re.compile(f"(?:\\A|{delimiter})((?:[^\\\\{delimiter}]++|\\\\.)*)", re.DOTALL)
-        self._escaped_end = re.compile(f"\\\\(?:[{delimiter}\\r\\n]|\\Z)".encode())
-
-    def is_plain(self, data: bytes) -> bool:
-        """Tell whether Arrow finds the same fields: no delimiter or end of a line is escaped, and no line is empty."""
-        if self._form.default is not None or not _has_plain_lines(data) or data.startswith(codecs.BOM_UTF8):
-            return False
-        return b"\\" not in data or self._escaped_end.search(data.replace(b"\\\\", b"")) is None
-
-    def values(self, fields: pa.Array) -> pa.Array:
-        """Return the values of a column that Arrow has read.  Raises ArrowInvalid if an escape gives a NUL, or no UTF-8."""
-        if (values := unescaped_column(fields)) is fields:
-            return fields.view(pa.string())
-        if has_character(values, "\0"):
-            raise pa.ArrowInvalid("an escaped NUL")
-        return values.cast(pa.string())
-
-    def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
-        """Return the values of a line.  Raises CharacterError."""
-        found = self._field.findall(line) if "\\" in line else line.split(self._form.delimiter)
-        if self._form.default is not None and not is_header:
-            found = [_DEFAULT if field == self._form.default else field for field in found]
-        return [
-            None if field == self._form.null else decode_value(unescaped(field.encode())) if "\\" in field else field for field in found
-        ]
-
-    def without_end(self, data: bytes, *, is_last: bool) -> bytes:
-        r"""Return the data up to the line `\.`, with which some clients end it."""
-        found = END_LINE.search(data) if _END in data else None
-        return data if found is None else data[: found.start()]
-
-
-def _has_plain_lines(data: bytes) -> bool:
-    """Tell whether no line is empty, and each carriage return precedes a line feed."""
-    if b"\r" in data and (data.count(b"\r") != data.count(b"\r\n") or b"\n\r" in data):
-        return False
-    is_end = np.frombuffer(data, np.uint8) == ord("\n")
-    return not data.startswith((b"\n", b"\r")) and not (is_end[1:] & is_end[:-1]).any()
-
-
-def _marked(value: str | None) -> str | None:
-    """Return a field as a COPY with DEFAULT sends it."""
-    if value == _DEFAULT:
-        return DEFAULT_MARK
-    return DEFAULT_MARK + value if value is not None and value.startswith(DEFAULT_MARK) else value
 
 
 def _named(option: str, names: Sequence[str], columns: Sequence[str]) -> list[bool]:
@@ -177,7 +57,10 @@ class RowReader:
         """Raises InvalidColumnReferenceError if an option names another column."""
         self._format = format_
         self._columns = columns
-        self._grammar = _CsvGrammar(format_, columns) if format_.is_csv else _TextGrammar(format_)
+        quote, escape = format_.quote * format_.is_csv, format_.escape * (format_.escape != format_.quote)
+        self._dialect = Dialect(format_.delimiter.encode(), quote.encode(), escape.encode(), is_text=not format_.is_csv, is_postgres=True)
+        # For each column: whether the text of NULL means NULL also in quotes, and whether it is a value without them.
+        self._forced = list(zip(_named("FORCE_NULL", format_.force_null, columns), _named("FORCE_NOT_NULL", format_.not_null, columns)))
         self._schema = pa.schema([pa.field(str(at), pa.string()) for at in range(len(columns))])
         self._decoder = None if format_.encoding == "utf-8" else codecs.getincrementaldecoder(format_.encoding)()
         # The bytes after the last complete row, as UTF-8.
@@ -207,98 +90,139 @@ class RowReader:
         return len(self._partial) >= self._enough_bytes
 
     def next_part(self) -> pa.RecordBatch | None:
-        """Return the rows that are complete, None if there is none."""
-        data = bytes(self._partial[: self._partial.rfind(b"\n") + 1])
-        is_plain = bool(data) and self._grammar.is_plain(data)
-        if not is_plain:
-            complete = self._grammar.rows.match(self._partial)
-            data = bytes(self._partial[: 0 if complete is None else complete.end()])
-            # The last line end may have been within quotes.
-            is_plain = bool(data) and self._grammar.is_plain(data)
-        del self._partial[: len(data)]
+        """Return rows that are complete, None if there is none."""
+        # The last line stays, because it may be the `\.` that ends csv.
+        data = bytes(memoryview(self._partial)[:-1])
+        size, is_plain = self._dialect.whole_records(data, is_last=False)
+        del self._partial[:size]
         if len(self._partial) > LINE_BYTES_MAX:
             raise BadCopyFormatError(f"the row from line {self._line} on has no end", hint="A quote may be missing.")
         # A long row is searched only a few times.
         self._enough_bytes = max(PART_BYTES, 2 * len(self._partial))
-        return self._read(data, is_plain=is_plain, is_last=False)
+        return self._read(self._before_end_mark(data[:size]), is_plain=is_plain)
 
     def finish(self) -> pa.RecordBatch | None:
         """Return the last rows."""
         self.add(b"", is_last=True)
-        data, self._partial = bytes(self._partial), bytearray()
-        found = self._read(data, is_plain=self._grammar.is_plain(data), is_last=True)
+        data, self._partial = self._before_end_mark(bytes(self._partial)), bytearray()
+        # In csv the mark counts only as the last line, because it may be a value.
+        if self._format.is_csv and (rest := data.rstrip(b"\r\n"))[-3:].lstrip(b"\r\n") == END_MARK:
+            data = rest.removesuffix(END_MARK)
+        try:
+            _, is_plain = self._dialect.whole_records(data, is_last=True)
+        except QuoteError:
+            self._check_rows(self._without_header(data))
+            raise
+        found = self._read(data, is_plain=is_plain)
         if self._has_header and self._format.matches_header:
             self._check_header([""])
         return found
 
-    def _read(self, whole: bytes, *, is_plain: bool, is_last: bool) -> pa.RecordBatch | None:
-        data = self._grammar.without_end(whole, is_last=is_last)
-        if len(data) < len(whole):
+    def _before_end_mark(self, data: bytes) -> bytes:
+        if (end := self._dialect.end_mark_in(data)) is not None:
             self._is_ended, self._partial = True, bytearray()
-        if not data:
+        return data[:end]
+
+    def _read(self, whole: bytes, *, is_plain: bool) -> pa.RecordBatch | None:
+        if not whole or not (data := self._without_header(whole)):
             return None
-        lines = self._lines(self._decoded(data))
-        if self._has_header:
-            _, header = next(lines)
-            if self._format.matches_header:
-                self._check_header(self._grammar.fields(header, is_header=True))
+        text = data if is_plain else self._dialect.plain(data)
         try:
-            batch = self._read_plain(data) if is_plain and self._columns else self._read_lines(lines)
+            if not self._columns or not self._has_regular_lines(text):
+                self._check_rows(data)
+            batch = self._batch(text)
         except pa.ArrowInvalid:
-            batch = self._read_lines(lines)  # it names the line
-        self._line += data.count(b"\n")
-        self._has_header = False
+            self._check_rows(data)  # it names the line
+            raise
+        self._line += count_lines(data)
         return batch
 
-    def _decoded(self, data: bytes) -> str:
+    def _without_header(self, data: bytes) -> bytes:
+        """Check the characters of a part, and its header if it has one.  Return the rest."""
         try:
-            return decode_value(data)
+            decode_value(data)
         except CharacterError as error:
             valid = data.decode(errors="surrogateescape")
             bad = re.search("[\0\udc80-\udcff]", valid)
             error.detail = f"It is in line {self._line + valid.count(chr(10), 0, bad.start() if bad else 0)}."
             raise
+        if self._ends_with_return is not None:
+            return data
+        _, first = next(self._records(data))
+        if not self._has_header:
+            return data
+        if self._format.matches_header:
+            self._check_header(list(map(self._value, self._dialect.fields(first[1]))))
+        self._has_header = False
+        self._line += first[1].count(b"\n") + 1
+        return data[first.end() :]
 
-    def _lines(self, text: str) -> Iterator[tuple[int, str]]:
-        """Yield the number of each row's first line, and its text."""
-        at, number, match = 0, self._line, self._grammar.row.match
-        while at < len(text):
-            row = match(text, at)
-            if row is None:
-                what = "unterminated CSV quoted field" if self._format.is_csv else "the data ends with a backslash"
-                raise BadCopyFormatError(what, detail=f"The row begins in line {number}.")
-            if self._ends_with_return is None:
-                self._ends_with_return = row[2] == "\r"
-            if row[2] == "\r" and not self._ends_with_return:
-                raise BadCopyFormatError(
-                    f"{'unquoted' if self._format.is_csv else 'literal'} carriage return found in data",
-                    detail=f"It is in line {number}.",
-                    hint="Use a quoted field to represent it." if self._format.is_csv else r'Use "\r" to represent it.',
-                )
-            yield number, row[1]
-            at, number = row.end(), number + row[1].count("\n") + 1
+    def _has_regular_lines(self, text: bytes) -> bool:
+        """Tell whether plain records lack the faults that Arrow accepts: an empty line, and a carriage return as a wrong line end."""
+        quote = self._dialect.quote
+        if b"\r" in text:
+            text = text.replace(b"\r\n", b"\n")
+            text = text.replace(b"\r", b"\n") if self._ends_with_return else text
+        is_end = np.frombuffer(text, np.uint8) == ord("\n")
+        if b"\r" not in text and (len(self._columns) == 1 or not (is_end[0] or (is_end[1:] & is_end[:-1]).any())):
+            return True
+        return bool(quote) and quote in text and self._has_regular_lines(self._dialect.delimiter.join(text.split(quote)[::2]))
 
-    def _read_lines(self, lines: Iterator[tuple[int, str]]) -> pa.RecordBatch | None:
-        rows, wanted = [], len(self._columns)
-        for number, line in lines:
-            rows.append(self._grammar.fields(line) if line or wanted else [])
-            if (width := len(rows[-1])) != wanted:
+    def _batch(self, text: bytes) -> pa.RecordBatch:
+        """Split plain records.  Raises ArrowInvalid for a row of another width, and if an escape gives a NUL or no UTF-8."""
+        form, names = self._format, self._schema.names
+        if not names:
+            return pa.record_batch({"": pa.nulls(len(text.splitlines()))}).select([])
+        columns = list(self._dialect.columns(text, names, names, form.null).values())
+        for at, (is_forced, is_kept) in enumerate(self._forced):
+            values = columns[at].fill_null(form.null.encode()) if is_kept else columns[at]
+            columns[at] = pc.if_else(pc.equal(columns[at], form.null.encode()).fill_null(False), None, values) if is_forced else values
+        if form.default is not None:
+            # With the text of DEFAULT as that of NULL, the fields that ask for a default are NULL.
+            asking = self._dialect.columns(text, names, names, form.default).values()
+            marked = [pc.replace_substring_regex(column, f"^{DEFAULT_MARK}", DEFAULT_MARK * 2) for column in columns]
+            columns = [pc.if_else(asks.is_null(), DEFAULT_MARK.encode(), column) for asks, column in zip(asking, marked)]
+        if form.is_csv or b"\\" not in text:
+            return pa.RecordBatch.from_arrays([column.view(pa.string()) for column in columns], schema=self._schema)
+        if any(has_character(column, "\0") for column in columns):
+            raise pa.ArrowInvalid("an escaped NUL")
+        return pa.RecordBatch.from_arrays([column.cast(pa.string()) for column in columns], schema=self._schema)
+
+    def _records(self, data: bytes) -> Iterator[tuple[int, re.Match[bytes]]]:
+        """Yield each record with the number of its first line."""
+        number = self._line
+        try:
+            for record in self._dialect.records(data):
+                if self._ends_with_return is None:
+                    self._ends_with_return = record[2] == b"\r"
+                if record[2] == b"\r" and not self._ends_with_return:
+                    raise BadCopyFormatError(
+                        f"{'unquoted' if self._format.is_csv else 'literal'} carriage return found in data",
+                        detail=f"It is in line {number}.",
+                        hint="Use a quoted field to represent it." if self._format.is_csv else r'Use "\r" to represent it.',
+                    )
+                yield number, record
+                number += record[1].count(b"\n") + 1
+        except QuoteError:
+            what = "unterminated CSV quoted field" if self._format.is_csv else "the data ends with a backslash"
+            raise BadCopyFormatError(what, detail=f"The row begins in line {number}.") from None
+
+    def _check_rows(self, data: bytes) -> None:
+        """Raise the error of the first bad row, if there is one."""
+        wanted, default = len(self._columns), (self._format.default or "").encode()
+        for number, record in self._records(data):
+            fields = self._dialect.fields(record[1]) if record[1] or wanted else []
+            for field in fields:
+                if field.text != default:
+                    self._value(field)
+            if (width := len(fields)) != wanted:
                 what = "extra data after last expected column" if width > wanted else f'missing data for column "{self._columns[width]}"'
                 raise BadCopyFormatError(what, detail=f"Line {number} has {counted(width, 'column')} instead of {wanted}.")
-        if not rows:
-            return None
-        if not wanted:
-            return pa.record_batch({"": pa.nulls(len(rows))}).select([])
-        if self._format.default is not None:
-            rows = [list(map(_marked, row)) for row in rows]
-        return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=self._schema)
 
-    def _read_plain(self, data: bytes) -> pa.RecordBatch | None:
-        """Split valid UTF-8 by Arrow.  Raises ArrowInvalid for a row of another width, and for an invalid escape."""
-        form, names, self._ends_with_return = self._format, self._schema.names, False
-        columns = split_columns(data, names, names, form.delimiter, form.quote * form.is_csv, form.null, has_header=self._has_header)
-        batch = pa.RecordBatch.from_arrays(list(map(self._grammar.values, columns.values())), schema=self._schema)
-        return batch if batch.num_rows else None
+    def _value(self, field: Field) -> str | None:
+        if not field.is_quoted and field.text.decode() == self._format.null:
+            return None
+        return decode_value(field.text if self._format.is_csv else unescaped(field.text))
 
     def _check_header(self, names: Sequence[str | None]) -> None:
         if len(names) != len(self._columns):
