@@ -15,15 +15,15 @@ VARIABLE = Fact[tuple[int | Scalar, str]]("variable")
 FIELD_PLACE = Fact[int]("field place")
 """The place of a field that `*` stands for, because another field may have the same name."""
 KNOWN_TYPE = Fact[SqlType]("known type")
-"""The user's type that a name means, whatever the search_path is."""
+"""The user-defined type that a name means, whatever the search_path is."""
 KEEPS_OIDS = Flag("keeps oids")
-"""No client gets the rows of the query, so its columns of regclass and the like keep their types."""
+"""The rows of the query do not go to a client, so its columns of regclass and the like keep their types."""
 SHOWS_HIDDEN = Flag("shows hidden")
 """The query may name the hidden columns of the table (`hidden_name`)."""
 EXACT_COLUMNS = Flag("exact columns")
 """The alias must name all columns of its query."""
 CHECKS_INSERTED_ONLY = Flag("checks inserted only")
-"""For a clause ON CONFLICT: see `Conflict`."""
+"""On an ON CONFLICT clause: see `Conflict`."""
 
 # ---- In stored texts ----
 

@@ -1,9 +1,9 @@
-"""Binds the literals of a statement as parameters, and finds out which of them its plan must know.
+"""Binds the literals of a statement as parameters, and finds out which values the plan depends on.
 
-    WHERE day = '2024-05-01' LIMIT 5        slot 0 ─▶ $1 ─ read as DATE ─▶ $3        the key has nothing of it
-                                            slot 1: `is_constant` was asked          the key has its value, and it is bound as a constant
+    WHERE day = '2024-05-01' LIMIT 5        slot 0 ─▶ $1 ─ read as DATE ─▶ $3        the cache key omits the value
+                                            slot 1: the binder called `is_constant`  the key has the value, which is bound as a constant
 
-The binder treats a constant and a parameter differently only after it has asked `is_constant`.  So that question *pins* a literal, and the
+The binder treats a constant and a parameter differently only after it has called `is_constant`.  So that call *pins* a literal, and the
 statement is bound again.  Where the binder only converts a constant (`converted`), the conversion becomes a step that each run
 repeats with its own literal, before the plan begins.
 
@@ -30,20 +30,20 @@ from dsdb.sql.types.sql_type import NUMERIC, SqlType
 from dsdb.storage.datum import INT64_MAX, Datum
 
 KIND, DIGITS, VALUE = range(3)
-"""What a plan needs to know of a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits or items; or all."""
+"""How far a plan depends on a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits or items; or all."""
 PLACEHOLDER_MIN = 10**40
-"""Numbers from here on hide the values of literals from the binder.  No type but DECIMAL holds them."""
+"""Placeholders from this number on hide the values of literals from the binder.  No type but DECIMAL holds them."""
 
 LiteralStep: TypeAlias = tuple[int | None, Callable[[Any], Datum]]
-"""Appends to the values of a run what a function makes of the value at an index; without an index, of all values."""
+"""A conversion that appends its result to the values of a run.  It takes the value at an index, or without an index all values."""
 
 
 class LiteralMismatchError(Exception):
-    """A literal does not fit the plan of its fingerprint.  Only the exact text tells the error, or the meaning."""
+    """A literal does not fit the plan of its fingerprint.  The caller must bind the exact text."""
 
 
 def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...], list[Datum]]:
-    """Return what a plan's key has of some literals, and their values.  Raises LiteralMismatchError."""
+    """Return the part of the cache key for some literals, and their values.  Raises LiteralMismatchError."""
     key: list[object] = []
     values: list[Datum] = []
     for text, need in zip(texts, needs):
@@ -65,7 +65,7 @@ def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...
 
 
 def _type_hint(string: str) -> object:
-    """Return what usually decides the length of an array in quotes, or the precision of a number.  The steps check it."""
+    """Return a cheap guess at the length of a quoted array, or at the precision of a number.  The steps check it."""
     return (string.count(","), string == "'{}'") if string[1] == "{" else (len(string), string.find("."), string.find("0") in (1, 2))
 
 
@@ -118,7 +118,7 @@ class Slot:
 
     @property
     def need(self) -> int:
-        """What this pass has needed.  A literal that was never bound as an expression has been read in another way, as in ORDER BY 1."""
+        """KIND, DIGITS or VALUE.  The binder has read the value of a literal that it never bound as an expression, as in ORDER BY 1."""
         return VALUE if self._is_pinned or not self.is_bound else DIGITS if self._digit_uses else KIND
 
     def pin(self) -> None:
@@ -171,7 +171,7 @@ class Slot:
         return [self._node(self._step(index, itemgetter(at)), element) for at in range(len(items))]
 
     def _checked(self, index: int, property_of: Callable[[Any], object]) -> int:
-        """Add a step that only passes values with a property of the present one."""
+        """Add a step that checks that a value has the same property as the one in this statement."""
         expected = property_of(self._literals.values[index])
 
         def checked(value: Datum) -> Datum:

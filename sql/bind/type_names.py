@@ -12,17 +12,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.types.sql_type import (
-    BIT,
-    DEFINITIONS,
-    DOUBLE,
-    REAL,
-    TEXT,
-    SqlType,
-    TypeDefinition,
-    TypeName,
-    array_of,
-)
+from dsdb.sql.types.sql_type import BIT, DEFINITIONS, DOUBLE, REAL, TEXT, SqlType, TypeDefinition, TypeName, array_of
 
 _KEYWORDS = {
     exp.DType[word]: code
@@ -60,7 +50,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         element = type_from(node.expressions[0], find_type)
         if element.is_array and element.domain is not None:
             raise FeatureNotSupportedError(f"arrays of {element}, which is an array itself, are not supported", position=position)
-        # The number of dimensions and items means nothing, as in PostgreSQL.
+        # PostgreSQL ignores the declared dimensions too.
         return element if element.is_array else array_of(element)
     arguments = [int(argument.name) for argument in node.expressions if _is_number(argument)]
     if len(arguments) != len(node.expressions) or node.args.get("nested"):

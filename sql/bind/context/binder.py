@@ -55,7 +55,7 @@ Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 
 SERIAL_SEQUENCE = "pg_get_serial_sequence"
 _FIXED = (Use.GENERATED, Use.INDEX_KEY, Use.INDEX_PREDICATE)
-"""The expressions whose values the row alone decides."""
+"""The expressions that must be immutable."""
 
 
 class StatementBinder:
@@ -106,7 +106,7 @@ class StatementBinder:
         return binder
 
     def for_session(self, session: Session, catalog: Catalog) -> "StatementBinder":
-        """Return a binder of the same statement for the present role and settings of a session."""
+        """Return a binder of the same statement for the current role and settings of a session."""
         binder = copy(self)
         binder.session = session
         return binder.for_catalog(catalog)
@@ -120,7 +120,7 @@ class StatementBinder:
         return binder
 
     def check_calls(self, start: int = 0) -> None:
-        """Check that the user may execute the functions that were bound without rights, from a place in `context.called` on."""
+        """Check that the user may execute the functions that were bound without a check of rights, from an index of `context.called` on."""
         for routine in self.context.called[start:]:
             self.access.check_reached(routine, Right.EXECUTE)
 
@@ -158,7 +158,7 @@ class StatementBinder:
         return found
 
     def sequence_of(self, node: exp.Expr) -> SequenceDescriptor:
-        """Return the sequence that an argument of nextval and its relatives names.  Raises UndefinedTableError, WrongObjectTypeError."""
+        """Return the sequence that an argument of nextval, currval or setval names.  Raises UndefinedTableError, WrongObjectTypeError."""
         if isinstance(node, exp.Cast):
             node = node.this
         if isinstance(node, exp.Anonymous) and node.name == SERIAL_SEQUENCE:
@@ -232,7 +232,7 @@ class StatementBinder:
             yield
 
     def computed(self, bound: Scalar) -> Scalar:
-        """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
+        """Compile the calls of users' functions in an expression to synchronous ones.  Raises FeatureNotSupportedError."""
         may_call = self.context.called or has_effects(bound)
         return with_computed_calls(bound, self.catalog, self.session, self.compile_call) if may_call else bound
 

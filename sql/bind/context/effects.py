@@ -1,4 +1,4 @@
-"""The effects that choose a statement's transaction, and so its catalogue: does it write, change the catalogue, or run alone?
+"""Classifies parsed statements, to choose their transaction: do they write rows, change the catalogue, or refuse a transaction block?
 
 Not here: the effects of a bound query (`whole_query.Effects`).
 """
@@ -6,7 +6,7 @@ Not here: the effects of a bound query (`whole_query.Effects`).
 from sqlglot import exp
 
 from dsdb.sql.bind.context.session import Session
-from dsdb.sql.bind.queries.row_locks import lock_words
+from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.errors import ReadOnlyTransactionError
 from dsdb.sql.parse.admin.cluster import AlterNodeStatement, CancelJobStatement, ScatterStatement, SetClusterStatement
 from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
@@ -145,7 +145,7 @@ def may_run_in_one_commit(statement: ParsedStatement) -> bool:
 def is_always_serializable(statement: ParsedStatement) -> bool:
     """Tell whether the commit must check all that a statement reads, at any level: schema changes and imports validate by their reads.
 
-    Those that only store the rows of a query do not.
+    Statements that only store the rows of a query do not.
     """
     tree = statement.tree
     if type(tree) in ROW_STATEMENTS or (isinstance(tree, CreateTableStatement) and tree.query is not None):

@@ -23,11 +23,11 @@ class Session(Protocol):
 
     @property
     def current_user(self) -> str:
-        """Name of the role whose rights count."""
+        """Name of the role whose rights apply."""
 
     @property
     def search_path(self) -> tuple[str, ...]:
-        """Schemas in which names without one are looked for."""
+        """The schemas that resolve unqualified names."""
 
     @property
     def settings(self) -> Mapping[str, str]:

@@ -1,6 +1,6 @@
-"""Calls of users' functions where nothing can wait: in CHECK, generated columns and indexes.
+"""Calls of users' functions in expressions that cannot await: CHECK, generated columns and indexes.
 
-Such a function is inlined, or else *computed*: its body runs at once, without a transaction.  So it may do nothing but compute.
+Such a function is inlined, or else *computed*: its body runs synchronously, without a transaction.  So it may not access tables.
 
 Not here: how it runs (`dsdb.sql.statements.nested.computed`).
 """
@@ -58,7 +58,7 @@ def never_run(call: RoutineCall, catalog: Catalog, session: Session | None) -> C
 
 
 def with_computed_calls(bound: Scalar, catalog: Catalog, session: Session, compile_call: CallCompiler) -> Scalar:
-    """Return a bound expression whose calls of users' functions the evaluator can make.  Raises FeatureNotSupportedError."""
+    """Compile the calls of users' functions in a bound expression for the evaluator.  Raises FeatureNotSupportedError."""
     computes: dict[int, Compute] = {}
     for node in find_nodes(bound, Call):
         if (reduction := node.reduction) is not None and reduction.is_quantified:
@@ -91,7 +91,7 @@ def _quantified(reduction: Reduction) -> Compute:
 
 
 class _PurityCheck:
-    """Finds what keeps a function from being computed.  names: None if its results are stored, so that it must also be immutable."""
+    """Checks that a function can run synchronously.  names: None if its results are stored, so that it must also be immutable."""
 
     def __init__(self, catalog: Catalog, names: Names | None) -> None:
         self._catalog = catalog
@@ -144,7 +144,7 @@ def _refusal(routine: RoutineDescriptor, reason: str) -> FeatureNotSupportedErro
 
 
 def _trees(routine: RoutineDescriptor) -> Iterator[object]:
-    """Yield the parsed statements of a body, with a query for each expression; None for what has no such tree."""
+    """Yield the parsed statements of a body, with a query for each expression; None for a command that needs a transaction."""
     for text in [routine.body] if routine.language == "sql" else _texts(parse_program(routine.body)):
         try:
             yield from [None] if text is None else [statement.tree for statement in parse_body(text)]

@@ -86,7 +86,7 @@ def _check_attributes(attributes: Mapping[str, Any]) -> None:
 def _implementation(
     attributes: Mapping[str, Any], start: str, inputs: Sequence[SqlType], binder: StatementBinder
 ) -> tuple[Implementation, SqlType]:
-    """Bind the attributes whose names have a beginning.  Also return the type of the result."""
+    """Bind the attributes with the prefix `start`.  Also return the type of the result."""
     own = {name.removeprefix(start): value for name, value in attributes.items() if name.startswith(start)}
     state, initial, has_extra = named_type(own["stype"], binder.names), own.get("initcond"), own.get("finalfunc_extra", False)
     check_determinable(state, inputs, "transition data type")

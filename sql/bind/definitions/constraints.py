@@ -227,7 +227,7 @@ def _with_foreign_key(table: TableDescriptor, new: ForeignKey, catalog: Catalog,
 
 
 def _check_persistence(table: TableDescriptor, parent: TableDescriptor, catalog: Catalog) -> None:
-    """Check that a table refers to one that PostgreSQL would keep as long.  Raises InvalidTableDefinitionError."""
+    """Check that a foreign key's parent is at least as persistent as its table.  Raises InvalidTableDefinitionError."""
     is_temporary, is_parent_temporary = (each.schema_id == catalog.temporary_schema_id for each in (table, parent))
     if is_temporary and not is_parent_temporary:
         raise InvalidTableDefinitionError("constraints on temporary tables may reference only temporary tables")

@@ -27,7 +27,7 @@ _replace = msgspec.structs.replace
 
 
 def new_domain(name: str, schema_id: int, statement: DomainStatement, binder: StatementBinder) -> DomainDescriptor:
-    """Return a domain without an id and constraints.  It has the present default of its base.  Raises SqlErrors."""
+    """Return a domain without an id and constraints.  It has the current default of its base.  Raises SqlErrors."""
     assert statement.base is not None, "CREATE DOMAIN"
     base = binder.names.collated(binder.type_named(statement.base), statement.collation)
     if base.is_pseudo:

@@ -5,13 +5,12 @@
 Released versions stored such texts.  They stay valid as long as no type, label or schema is renamed.
 
 Invariants:
-- A migrated text means what it meant.  Only its enums change: nobody knows in which time zone its other literals were written.
+- A migrated text keeps its meaning.  Only its enums change, because the time zone of its other literals is unknown.
 """
 
 import re
 from collections.abc import Callable, Sequence
 
-import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -36,8 +35,6 @@ from dsdb.sql.errors import DependentObjectsError, ObjectInUseError
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.enum_labels import EnumLabels
-
-_replace = msgspec.structs.replace
 
 
 def with_type_ids(table: TableDescriptor, words: Sequence[str], binder: StatementBinder) -> TableDescriptor:
@@ -71,7 +68,7 @@ def check_indexes(table: TableDescriptor, labels: EnumLabels, binder: StatementB
 
 
 def replace_dependent(editor: CatalogEditor, old: TableDescriptor, new: TableDescriptor) -> None:
-    """Replace a table because of a change of a type, whoever owns it.  Raises ObjectInUseError."""
+    """Replace a table that depends on a changed type, without checking its owner.  Raises ObjectInUseError."""
     if new == old:
         return
     if old.pending:

@@ -1,7 +1,7 @@
 """Checks the expressions that a statement adds to a table, and makes their stored texts.
 
     DEFAULT, CHECK, USING, row TTL     may depend on the session that computes them
-    generated columns, indexes         immutable: the row alone decides their values
+    generated columns, indexes         immutable: their values depend only on the row
 
 An expression is immutable if dsdb computes the same value in every session and at any time.  That includes some that PostgreSQL calls
 stable because of settings which dsdb lacks, such as concat(a, b) and the cast of a DATE to text.
@@ -83,7 +83,7 @@ def stored_expression(
         if use is Use.TTL and is_volatile(bound):
             raise InvalidObjectDefinitionError(f"functions in {use.value} must not be volatile")
         if use is not Use.DEFAULT:
-            binder.check_calls(known)  # the node computes it, whoever writes the row
+            binder.check_calls(known)  # later writes evaluate it without a check of rights
         # Writes await the users' functions of a default.
         if use is not Use.DEFAULT or len(binder.context.called) == known:
             binder.compile(bound, target.columns)
@@ -99,11 +99,11 @@ def key_type(text: str, table: TableDescriptor, binder: StatementBinder) -> SqlT
 
 
 def check_immutable(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> None:
-    """Check that the row alone decides the value of a generated column or of an index.  Raises InvalidObjectDefinitionError."""
+    """Check that the expression of a generated column or of an index is immutable.  Raises InvalidObjectDefinitionError."""
     if stored.use not in _NOT_IMMUTABLE:
         return
     bound = _bound(stored, table, binder.in_zone("UTC"))
-    # The values of now() and its relatives are parameters of a statement.
+    # The values of now() and similar functions are parameters of a statement.
     if _volatilities(bound) - {Volatility.IMMUTABLE} or has_node(bound, Parameter):
         raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use])
     if binder.session.settings["check_immutability"] == "on":
@@ -169,7 +169,7 @@ def _depends_on_zone(stored: StoredText, table: TableDescriptor, binder: Stateme
 
 
 def _depends_on_user(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> bool:
-    """Tell whether an expression has current_user or a relative, which the binder replaces by their values."""
+    """Tell whether an expression has current_user or a similar function, which the binder replaces by their values."""
     watched, is_asked = copy(binder), False
 
     def settings() -> Mapping[str, str | None]:

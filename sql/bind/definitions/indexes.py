@@ -61,7 +61,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def notices(self) -> list[str]:
-        """Where the index differs from the statement.  An ORDER BY may move only the NULLs of its first column."""
+        """Notices about differences between the index and the statement.  An ORDER BY may move only the NULLs of its first column."""
         has_other_nulls = any(key.has_other_nulls for key in self.keys)
         found = ["indexes have NULLs last in ascending columns, and first in descending ones"] if has_other_nulls else []
         return [*found, 'an index with access method "brin" is stored as a B-tree'] if self.method == _BRIN else found
@@ -163,7 +163,7 @@ def checked_index(statement: CreateIndexStatement) -> CreateIndex:
 
 
 def _check_cast(key: exp.Expr, table: TableDescriptor, method: str) -> None:
-    """Refuse an expression in a vector index, unless it has the numbers of a column."""
+    """Refuse an expression in a vector index, unless it only casts a column."""
     operand = key.this.unnest() if isinstance(key, exp.Cast) else None
     column = table.column(operand.name) if isinstance(operand, exp.Column) else None
     if column is None or not holds_vectors(column.type):
@@ -217,7 +217,7 @@ def _class_options(key: IndexKey) -> tuple[str, ...]:
 
 
 def redundant_collation(key: IndexKey, table: TableDescriptor, binder: StatementBinder) -> str:
-    """Return the name of a built-in collation that a key has in place of its own, and that `bound_keys` leaves out; else ""."""
+    """Return the name in a key's COLLATE clause, if it is a built-in collation that `bound_keys` drops as redundant; else ""."""
     if not isinstance(key.value, exp.Collate) or _without_own_collation(key.value, table, binder) is key.value:
         return ""
     given, own = [type_.item_collation for type_ in _collated_types(key.value, table, binder)]

@@ -3,7 +3,7 @@
     index, foreign key     an equal one of the partition is adopted, else one is made; it names the parent's
     CHECK, trigger         has the name of the parent's
 
-So a partition is read and written like any table, and the usual work of a schema change fills and validates the copies.
+So a partition is read and written like any table, and an ordinary schema change backfills and validates the copies.
 
 Invariants:
 - A partition has a copy of each such part of its parent, except of an index that is not valid.
@@ -41,7 +41,7 @@ def inherited_column(column: ColumnDescriptor) -> ColumnDescriptor:
 
 
 def index_shape(table: TableDescriptor, index: IndexDescriptor) -> object:
-    """Return what is equal for an index and its copies.  As in PostgreSQL, the directions of the columns do not count."""
+    """Return a key that is equal for an index and its copies.  As in PostgreSQL, the directions of the columns do not count."""
     names = {each.column_id: each.name for each in table.columns} | {each.column_id: f"({each.text})" for each in index.expressions}
     key, stored = [names[part.column_id] for part in index.columns], [names[each] for each in index.stored]
     return (
@@ -58,7 +58,7 @@ def index_shape(table: TableDescriptor, index: IndexDescriptor) -> object:
 
 
 def own_indexes(table: TableDescriptor) -> list[IndexDescriptor]:
-    """Return the indexes that users know of."""
+    """Return the indexes that are visible to users."""
     return [index for index in (table.primary, *table.indexes) if not table.has_hidden_key(index)]
 
 
@@ -194,7 +194,7 @@ def _with_triggers(
 
 
 def detached(table: TableDescriptor, parent: TableDescriptor) -> TableDescriptor:
-    """Return a partition as a table of its own.  It keeps its indexes and constraints, and loses the triggers of its parent."""
+    """Return a partition as a standalone table.  It keeps its indexes and constraints, and loses the triggers of its parent."""
     primary, *indexes = [_replace(each, parent_index="") for each in (table.primary, *table.indexes)]
     return _replace(
         table,

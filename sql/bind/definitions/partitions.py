@@ -1,6 +1,6 @@
 """Reads PARTITION BY and the bound of a partition, and checks them against the table and its other partitions.
 
-Not here: what a partition takes over from its parent (`inherited_parts`).
+Not here: the parts that a partition inherits (`inherited_parts`).
 """
 
 from collections.abc import Callable, Sequence
@@ -69,7 +69,7 @@ def with_partition_key(table: TableDescriptor, clause: PartitionBy, binder: Stat
     expressions = tuple([KeyExpression(each.column_id, each.text, each.type) for each in computed])
     new = PartitionKey(strategy=strategy, columns=tuple([part.column_id for part in columns]), expressions=expressions)
     collations = tuple([redundant_collation(key, table, binder) for key in keys])
-    # A name that decides no row's place is not worth a refusal during an upgrade.
+    # During an upgrade, drop a collation that does not affect routing, instead of refusing it.
     changes_order = strategy is PartitionStrategy.RANGE and binder.database.keyed(TEXT) != TEXT
     if any(collations) and (changes_order or binder.catalog.format >= FORMAT_OF_KEY_COLLATIONS):
         new = _replace(new, collations=collations)
@@ -115,7 +115,7 @@ def key_column_names(table: TableDescriptor) -> set[str]:
 
 
 def check_partitioned(table: TableDescriptor) -> None:
-    """Check that a partitioned table has only parts that its leaves can enforce one by one.  Raises SqlErrors."""
+    """Check that a partitioned table has only constraints and options that each leaf can enforce alone.  Raises SqlErrors."""
     if table.ttl is not None:
         raise FeatureNotSupportedError("a partitioned table cannot have a row TTL", hint="Give one to its partitions, or drop old ones.")
     if table.parameters:

@@ -1,4 +1,4 @@
-"""Rewrites the sub-queries of a new policy so that they do not use the row, where that is possible.
+"""Rewrites the sub-queries of a new policy to uncorrelated ones, where that is possible.
 
     EXISTS (SELECT FROM members m WHERE m.tenant = docs.tenant AND m.name = current_user)
                         ─▶   tenant IN (SELECT m.tenant FROM members m WHERE m.name = current_user)
@@ -27,7 +27,7 @@ _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "disti
 
 
 def independent_condition(condition: exp.Expr, scope: QueryScope, binder: StatementBinder) -> exp.Expr:
-    """Copy a policy's condition, and rewrite the sub-queries that use the row.  Raises SqlErrors about the sub-queries.
+    """Copy a policy's condition, and rewrite its correlated sub-queries.  Raises SqlErrors about the sub-queries.
 
     scope: the columns of the policy's table.
     """
@@ -36,7 +36,7 @@ def independent_condition(condition: exp.Expr, scope: QueryScope, binder: Statem
         if isinstance(place, exp.Exists) and isinstance(place.this, exp.Select) and not place.this.expressions:
             place.this.set("expressions", [exp.Literal.number(1)])
         if not _is_bound(_query_of(place), binder):
-            # This finds names that nobody knows.
+            # This raises the errors for undefined names.
             _bind(_query_of(place), binder, Environment(parent=scope))
             if (independent := _independent(place, scope, binder)) is not None:
                 place.replace(independent)
@@ -85,7 +85,7 @@ def _is_bound(query: exp.Expr, binder: StatementBinder) -> bool:
 
 
 def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) -> exp.Expr | None:
-    """Turn EXISTS or IN whose query is tied to the row by one equality into an IN whose query is not; None for others.
+    """Turn EXISTS or IN that is correlated by one equality into an uncorrelated IN; None for others.
 
     An IN may be NULL where the condition was false, which makes no difference below AND and OR.
     """

@@ -29,7 +29,7 @@ from dsdb.sql.parse.schema.publications import TableItem
 from dsdb.sql.parse.trees import ParseTree
 
 FILTER_USE = Use.INDEX_PREDICATE
-"""Row filters are bound as these are: the row alone decides their value."""
+"""Row filters are bound like index predicates, because both must be immutable."""
 
 
 def with_options(publication: PublicationDescriptor, options: Mapping[str, str]) -> PublicationDescriptor:
@@ -89,7 +89,7 @@ def _stored_filter(condition: ParseTree, table: TableDescriptor, binder: Stateme
 
 
 def row_filter(listed: ListedTable | None, table: TableDescriptor) -> str | None:
-    """Return the stored text of a row filter with the present names of the table's columns; None if there is none."""
+    """Return the stored text of a row filter with the current names of the table's columns; None if there is none."""
     if listed is None or listed.condition is None:
         return None
     return with_renamed_columns(listed.condition, {name: table.column_by_id(number).name for number, name in listed.reference.columns})

@@ -16,7 +16,7 @@ from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.definitions.standard_bodies import with_sequence_ids
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.coerce import coerce
-from dsdb.sql.bind.scalars.routines.polymorphism import COMPATIBLE_RANGES, SIMPLE_RANGES
+from dsdb.sql.bind.scalars.routines.polymorphism import COMPATIBLE_RANGES, SIMPLE_RANGES, is_polymorphic
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineArgument, RoutineDescriptor
@@ -53,8 +53,7 @@ _FAMILIES = {
         TypeName.ANYCOMPATIBLE, TypeName.ANYCOMPATIBLEARRAY, TypeName.ANYCOMPATIBLENONARRAY, *COMPATIBLE_RANGES,
     ),
 }  # fmt: skip
-"""The polymorphic types that decide each other, by PostgreSQL's list of them in errors."""
-_POLYMORPHIC = frozenset(name for family in _FAMILIES.values() for name in family)
+"""The families of polymorphic types, by PostgreSQL's list of them in errors."""
 _replace = msgspec.structs.replace
 
 
@@ -126,7 +125,7 @@ def signature_in(text: str, names: Names) -> tuple[tuple[str, ...], list[SqlType
     try:
         return name.parts, [named_type(argument.type, names) for argument in name.arguments or ()]
     except SqlError as error:
-        error.position = None  # it is one in another text
+        error.position = None  # it refers to another text
         raise
 
 
@@ -137,7 +136,7 @@ def bind_signature(statement: CreateRoutineStatement, binder: StatementBinder) -
     result = _result(statement, outputs, binder.names)
     for type_ in (result, *[each.type for each in outputs]):
         check_determinable(type_, inputs, "result data type")
-    if statement.standard_body is not None and any(each.name in _POLYMORPHIC for each in inputs):
+    if statement.standard_body is not None and any(map(is_polymorphic, inputs)):
         raise InvalidFunctionDefinitionError("SQL function with unquoted function body cannot have polymorphic arguments")
     return arguments, result
 
@@ -155,7 +154,7 @@ def bind_arguments(listed: Sequence[Argument], binder: StatementBinder, *, is_pr
 
 
 def check_determinable(type_: SqlType, inputs: Sequence[SqlType], what: str) -> None:
-    """Check that the inputs of each call decide a type, if it is polymorphic.  Raises InvalidFunctionDefinitionError."""
+    """Check that the inputs determine a type, if it is polymorphic.  Raises InvalidFunctionDefinitionError."""
     for listed, family in _FAMILIES.items():
         if type_.name in family and not any(each.name in family for each in inputs):
             detail = f"A result of type {type_} requires at least one input of type {listed}."
@@ -187,7 +186,7 @@ def _default(node: exp.Expr, argument: RoutineArgument, binder: StatementBinder)
 
     def bind(tree: exp.Expr) -> None:
         bound = bind_scalar(tree, QueryScope((), ()), binder.context.within("DEFAULT"))
-        if argument.type.name in _POLYMORPHIC:
+        if is_polymorphic(argument.type):
             return
         try:
             coerce(bound, argument.type, CastContext.ASSIGNMENT)

@@ -17,7 +17,7 @@ from dsdb.sql.bind.definitions.queries import check_sources, references_in
 from dsdb.sql.bind.definitions.stored_texts import identifier, resolved, stored_text
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.state import Environment, NamedTable, QueryState
-from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.queries.whole_query import query_state, used_columns
 from dsdb.sql.bind.scalars.binder import parameter_node
 from dsdb.sql.bind.scalars.routines.bodies import input_named, is_star_of_input
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall
@@ -34,7 +34,6 @@ from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.trees import copy_of, find_all
@@ -51,7 +50,7 @@ def with_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> Rou
         with binder.formats():
             stored = [body.stored(statement) for statement in parse_general(routine.body)]
     except SqlError as error:
-        error.position = None  # it is one in another text
+        error.position = None  # it refers to another text
         raise
     references = tuple([reference for _, own in stored for reference in own])
     for table in [binder.catalog.table_by_id(reference.table_id) for reference in references]:
@@ -78,7 +77,7 @@ def with_changed_body(routine: RoutineDescriptor, change: Callable[[list[exp.Exp
 
 
 def with_sequence_ids(tree: exp.Expr) -> exp.Expr:
-    """Make the names in nextval() and its relatives constants of type regclass, in place, so that they are stored as ids."""
+    """Make the names in nextval(), setval() and currval() constants of type regclass, in place, so that they are stored as ids."""
     for call in find_all(tree, exp.Anonymous):
         if call.name in _SEQUENCE_CALLS and call.expressions and (name := call.expressions[0]).is_string:
             name.replace(exp.Cast(this=copy_of(name), to=type_node(REGCLASS)))
@@ -135,13 +134,13 @@ class _Body:
             bind_writing(ParsedStatement(text="", tree=tree), state, binder) if writes_in(tree) else bind_query(state, tree, Environment())
         )
         check_sources(state, "an unquoted body")
-        return state, column_names([bound.tree, *[condition for source in state.sources for condition in source.filters]])
+        return state, used_columns(state, bound)
 
     def _named_tables(self, tree: exp.Expr) -> Mapping[int, NamedTable]:
         return self.bind(tree)[0].named
 
     def _with_parameters(self, tree: exp.Expr) -> exp.Expr:
-        """Replace the names that stand for arguments by `$1` and its like."""
+        """Replace the names that stand for arguments by positional parameters."""
         with noting() as notes:
             self.bind(tree)
         for node in list(find_all(tree, exp.Column)):

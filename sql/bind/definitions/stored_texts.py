@@ -1,4 +1,4 @@
-"""Makes the stored text of a new expression or query.  It binds the tree once, and writes what the binder has decided into it.
+"""Makes the stored text of a new expression or query.  It binds the tree once, and writes the resolved types and names into it.
 
     in Asia/Tokyo      m = 'calm' AND t.at > '2020-01-01'
     stored             m = '8589934592'::pg_enum."57" AND at > '2019-12-31 15:00:00+00'::timestamp with time zone

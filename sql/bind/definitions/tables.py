@@ -1,4 +1,4 @@
-"""Reads the definition of a new table, or of what ALTER TABLE adds to one, from its columns and constraints.
+"""Reads the definition of a new table, or the columns and constraints that ALTER TABLE adds to one.
 
 Invariants:
 - Expressions are bound once here, so a table with an invalid expression is never created.
@@ -14,24 +14,13 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.constraints import (
-    add_constraint,
-    primary_key_name,
-    repeats_key,
-)
+from dsdb.sql.bind.definitions.constraints import add_constraint, primary_key_name, repeats_key
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.descriptors import (
-    ColumnDescriptor,
-    IdentityKind,
-    IndexColumn,
-    IndexDescriptor,
-    SequenceDescriptor,
-    TableDescriptor,
-)
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexColumn, IndexDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
@@ -64,7 +53,7 @@ _SERIAL = {"SERIAL": INT, "BIGSERIAL": BIGINT, "SMALLSERIAL": SMALLINT}
 
 
 class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
-    """A new table, or what ALTER TABLE adds to one.  The ids of its columns, and of the `sequences` that they own, are still 0."""
+    """A new table, or the additions of ALTER TABLE.  The ids of its columns, and of the `sequences` that they own, are still 0."""
 
     name: str
     columns: tuple[ColumnDescriptor, ...] = ()
@@ -396,7 +385,7 @@ def read_partition(
 
 
 def read_addition(table: TableDescriptor, element: TableElement, binder: StatementBinder) -> TableDefinition:
-    """Read what an action of ALTER TABLE adds to a table, as the earlier actions have left it.  Raises SqlErrors."""
+    """Read a column or constraint that ALTER TABLE adds to a table, after its earlier actions.  Raises SqlErrors."""
     return _Reader(table.name, binder, table).read([element])
 
 

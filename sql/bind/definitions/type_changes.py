@@ -57,7 +57,7 @@ def _converts_names(old: SqlType, new: SqlType) -> bool:
 
 
 def _is_plain_cast(using: exp.Expr, column: ColumnDescriptor, new_type: SqlType, binder: StatementBinder) -> bool:
-    """Tell whether USING does what happens without it, as in `TYPE text USING a::text`."""
+    """Tell whether USING equals the default conversion, as in `TYPE text USING a::text`."""
     if not isinstance(using, exp.Cast) or not isinstance(using.this, exp.Column) or using.this.name != column.name:
         return False
     return binder.type_named(using.to) == new_type and is_readable_as(column.type, new_type)

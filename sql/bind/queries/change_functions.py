@@ -1,6 +1,6 @@
 """Binds the functions in FROM that compare a table at two moments.
 
-    FROM diff(t, '-1h')               rows that differ: one row for each, with what happened to it
+    FROM diff(t, '-1h')               rows that differ: one row for each, with the kind of change
     FROM changes(t, '-1h', '-5min')   every committed version, those of a row in the order of their commits
 
 The columns are those of the table, then `_change` (insert, update or delete) and `_timestamp`, its commit timestamp as a number, which
@@ -36,7 +36,7 @@ from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.types.sql_type import BIGINT, TEXT, UNKNOWN
 
 CHANGE, TIMESTAMP = "_change", "_timestamp"
-"""Names of the columns behind those of the table."""
+"""Names of the columns that follow those of the table."""
 _FUNCTIONS = {"diff": True, "changes": False}
 """Whether the function gives only the difference between both moments."""
 

@@ -1,4 +1,4 @@
-"""Takes calls of users' stable functions out of conditions, so that they run once, before the statement's plan.
+"""Hoists calls of users' stable functions out of conditions, so that they run once, before the statement's plan.
 
     WHERE tenant = current_tenant()     ─▶     WHERE tenant = $computed
 
@@ -6,7 +6,7 @@ The value is then a parameter: it can pin a key or an index, and the engine can 
 before a plan runs, for its estimates.
 
 Invariants:
-- A call that a condition without columns may guard stays, and so does the call of a function that may call itself.
+- A call is not hoisted if a conjunct without columns may guard it, or if its function may be recursive.
 """
 
 import re
@@ -23,7 +23,7 @@ from dsdb.sql.ir.scalars import And, Call, ColumnRef, Comparison, InList, Not, O
 def with_computed_values(condition: Scalar, computed: list[Scalar], *, is_policy: bool) -> Scalar:
     """Return a bound condition with parameters for the operands that can be computed first, which are added to `computed`.
 
-    They stand before the statement values, the first one last.  is_policy: also take those under OR and NOT, and calls without arguments.
+    They precede the statement values, in reverse order.  is_policy: also hoist those under OR and NOT, and calls without arguments.
     """
     if not is_policy and not all(has_node(part, ColumnRef) for part in conjuncts_of(condition)):
         return condition

@@ -1,4 +1,4 @@
-"""Moves the calls of set-returning functions out of expressions, into `Expansion`s.
+"""Moves the calls of set-returning functions out of expressions, into `Expansion`s, which correspond to PostgreSQL's ProjectSet.
 
     SELECT shop, 1 + unnest(tags) FROM sale ORDER BY id LIMIT 7
         ─▶  SELECT shop, 1 + c9 FROM (SELECT *, UNNEST(tags) AS c9 FROM (SELECT shop, tags FROM sale ORDER BY id)) LIMIT 7

@@ -87,7 +87,7 @@ def bind_from(state: QueryState, first: exp.Expr | None, joins: Sequence[exp.Joi
 
 
 def bind_joins(state: QueryState, item: FromItem, joins: Sequence[exp.Join], environment: Environment) -> FromItem:
-    """Bind what follows the first item of a FROM list.  Raises as `bind_from` does."""
+    """Bind the joins and items after the first item of a FROM list.  Raises as `bind_from` does."""
     done: FromItem = NO_FROM
     for join in joins:
         if _is_comma(join):
@@ -278,7 +278,7 @@ def _has_indexed_ids(tree: PartitionTree) -> bool:
 
 
 def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[RelationColumn, ...]) -> list[Scalar]:
-    """Bind the parts of partition keys as the keys of indexes are bound: alike for all sessions, and without rights."""
+    """Bind partition keys like index keys: independently of the session, and without checks of rights."""
     scope, context = QueryScope((Relation(alias=tree.table.name, columns=columns),), columns), state.context.within(Use.INDEX_KEY.value)
     context.is_fixed, context.access = True, None
     with in_formats(DEFAULT_FORMATS):
@@ -287,7 +287,7 @@ def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[Relat
 
 
 def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> Scalar:
-    """Return the condition that chooses the rows of TABLESAMPLE: each one by chance, or with REPEATABLE by a hash of its key."""
+    """Return the condition that chooses the rows of TABLESAMPLE: at random, or with REPEATABLE by a hash of its key."""
     allow_clauses(sample, "method", "percent", "seed")
     if sample.args["method"].name.upper() not in ("SYSTEM", "BERNOULLI"):
         raise UndefinedObjectError(f"tablesample method {sample.args['method'].name} does not exist", position=position_of(sample))

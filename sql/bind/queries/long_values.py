@@ -8,12 +8,12 @@
 
 A shape is the text of a cell without its literals and parameters.  Each column has its own shapes, so NULLs in many columns do not
 multiply them.  The literals that differ within a shape are bound as in a shared plan (`literal_parameters`).  If the binder needs their
-values, the cells are divided by these, at worst until each is bound alone.
+values, the cells are grouped by these values, at worst one cell a group.
 
 Invariants:
 - A row has the values that binding its own text would give.
 - Errors come from binding the exact text of a cell, and so have its position.
-- The binder sees no value of a literal that it binds for several cells: the tree has a unique stand-in for each.
+- The binder sees no value of a literal that it binds for several cells: the tree has a unique placeholder for each.
 """
 
 import re
@@ -119,7 +119,7 @@ class CellColumn:
         self._names: list[str] = []
         """Of the table's columns for literals, which all variants share."""
         self._variants: list[Scalar] = []
-        """The expressions, numbered from 1.  Variant 0 is a value that the table has ready."""
+        """The expressions, numbered from 1.  Variant 0 is a constant in the table."""
         self._variant_of_row: list[Datum] = [0] * cells.row_count
         waiting = _shapes(self._texts)[::-1]
         while waiting:
@@ -149,7 +149,7 @@ class CellColumn:
         return case_of(branches, ready, type_)
 
     def _bind_cells(self, cells: _Cells) -> list[_Cells]:
-        """Bind cells of one shape.  Return the groups of them that must be bound apart."""
+        """Bind cells of one shape.  Return the groups of them that must be bound separately."""
         varying = [at for at, texts in enumerate(cells.literals) if any(text != texts[0] for text in texts)]
         if not varying:
             self._bind_equal(cells.rows)
@@ -171,7 +171,7 @@ class CellColumn:
             return _grouped_by_text(cells)
 
     def _kinds(self, values: Sequence[Any]) -> list[object]:
-        """Return for each literal what decides its type."""
+        """Return a key for each literal that is equal for equal types."""
         context = self._state.context
 
         def kind(value: Any) -> object:
@@ -342,18 +342,18 @@ def _is_of_one_kind(values: Sequence[Any]) -> bool:
 
 
 def _digits(value: Datum, text: str) -> object:
-    """Return what decides the type of a DECIMAL; for other literals, what usually decides it.  The steps check those."""
+    """Return the type of a DECIMAL, or a cheap guess at the type of another literal, which the steps check."""
     return decimal_type(value) if isinstance(value, Decimal) else text.count(",") if text[1:2] == "{" else (len(text), text.find("."))
 
 
 def _repeated_parameters(cells: _Cells) -> list[list[object]]:
-    """Return keys that set the cells apart which name a parameter twice, because nodes are matched with places by their numbers."""
+    """Return keys that isolate the cells with a repeated parameter, because its number identifies a parameter's node."""
     columns = [texts for texts in cells.literals if texts[0][0] == "$"]
     return [[len(set(own)) < len(own) and own for own in zip(*columns)]] if len(columns) > 1 else []
 
 
 def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], literals: LiteralParameters) -> exp.Expr:
-    """Parse the first cell with a stand-in for each varying literal, and give their nodes the slots."""
+    """Parse the first cell with a placeholder for each varying literal, and give their nodes the slots."""
     texts, slots = [each[0] for each in cells.literals], {}
     for at, first, slot in zip(varying, firsts, literals.slots):
         if type(first) is not _Parameter:
@@ -362,7 +362,7 @@ def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], li
     text = joined(cells.pieces, tuple(texts))
     node = copy_of(_parsed(text))
     for literal in find_all(node, exp.Literal):
-        # The parser has passed the literal on unread if its token is just the stand-in, without a prefix.
+        # The parser has passed the literal on unread if its token is just the placeholder, without a prefix.
         start = (START.get(literal) or -1) - len(_OPENING) + literal.is_string
         if literal.this in slots and start >= 0 and text.startswith(literal.this, start):
             SLOT.set(literal, slots[literal.this])
@@ -372,7 +372,7 @@ def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], li
 def _converted(
     rows: Sequence[int], values: Sequence[Sequence[Datum]], steps: Sequence[LiteralStep]
 ) -> tuple[Sequence[int], Sequence[Sequence[Datum]], list[int]]:
-    """Take the steps for all cells.  Return the rows that fit, their values by parameter, and the places of the other cells."""
+    """Apply the steps to all cells.  Return the rows that fit, their values by parameter, and the places of the other cells."""
     results = list(values)
     try:
         for index, function in steps:
@@ -408,7 +408,7 @@ _parse_short = lru_cache(1_024)(_parse)
 
 
 class _ComplexCellError(Exception):
-    """A cell needs the rules for parsed rows."""
+    """A cell is too complex for the fast path, so the caller parses and binds all rows."""
 
 
 def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> BoundQuery | None:

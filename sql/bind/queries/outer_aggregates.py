@@ -1,4 +1,4 @@
-"""Aggregates that stand in a sub-query but belong to a query around it, because they use only that query's columns.
+"""Outer-level aggregates: they appear in a sub-query but belong to an outer query, because they use only that query's columns.
 
     SELECT shop, (SELECT max(s.qty) + i.n FROM i) FROM sale s GROUP BY shop
         ─▶  SELECT shop, (SELECT c9 + n FROM i) FROM (SELECT shop, max(qty) AS c9 FROM sale GROUP BY shop)

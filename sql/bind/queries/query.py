@@ -29,7 +29,6 @@ from dsdb.sql.bind.queries.recursion import (
     with_added_columns,
     with_carried_columns,
 )
-from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
 from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.bind.queries.select import bind_select
@@ -41,6 +40,7 @@ from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
 from dsdb.sql.bind.scalars.pattern_order import in_using_order
 from dsdb.sql.bind.stored.notes import note_since
+from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateAliasError,

@@ -1,4 +1,4 @@
-"""Binds FOR UPDATE and its relatives: finds the tables whose rows a SELECT locks, and the columns with their keys.
+"""Binds locking clauses such as FOR UPDATE: finds the tables whose rows a SELECT locks, and the columns with their keys.
 
     SELECT n FROM (SELECT a + 1 AS n FROM t) q FOR UPDATE   ─▶   SELECT n FROM (SELECT a + 1 AS n, id AS k FROM t) q LOCK t (k)
 
@@ -15,6 +15,7 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope, Relation
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
@@ -28,15 +29,8 @@ from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.table.table_rows import rows_of
 
 _PRECEDENCE = (RowWait.WAIT, RowWait.SKIP, RowWait.NOWAIT)
-"""Of several clauses that reach one table, the last in this order counts, as in PostgreSQL."""
+"""Of several clauses that reach one table, the last in this order wins, as in PostgreSQL."""
 _STRENGTHS = {f"FOR {strength.name.replace('_', ' ')}": strength for strength in LockStrength}
-
-
-def lock_words(lock: exp.Expr) -> str:
-    """Return the words of a parsed locking clause."""
-    if lock.args.get("update"):
-        return "FOR NO KEY UPDATE" if lock.args.get("key") else "FOR UPDATE"
-    return "FOR KEY SHARE" if lock.args.get("key") else "FOR SHARE"
 
 
 def bind_locks(state: QueryState, select: exp.Select, body: Select, scope: QueryScope) -> Select:

@@ -3,9 +3,9 @@
     SELECT … FROM t WHERE id = 5 AND f(name)   ─▶   policy AND id = 5 AND CASE WHEN policy THEN f(name) ELSE false END
 
 Invariants:
-- No part of a user's condition that could raise an error, and so tell something, sees a row that the policies hide.
+- No part of a user's condition that could raise an error, and so leak data, sees a row that the policies hide.
 
-Not here: which policies concern a user (`catalog.rights`).
+Not here: which policies apply to a user (`catalog.rights`).
 """
 
 from collections.abc import Sequence
@@ -32,9 +32,9 @@ def policy_of(
     is_off: bool,
     of_new_rows: bool = False,
 ) -> exp.Expr | None:
-    """Return the condition that the policies set for a command, over the table's columns; None if they do not concern the user.
+    """Return the condition that the policies set for a command, over the table's columns; None if they do not apply to the user.
 
-    is_off: row_security is off, so an error is wanted instead.  Raises InsufficientPrivilegeError.
+    is_off: row_security is off, so a policy that applies is an error.  Raises InsufficientPrivilegeError.
     """
     if access is None or not access.is_filtered(table):
         return None
@@ -53,7 +53,7 @@ def policy_of(
 
 
 def guarded(policy: Scalar | None, conditions: Sequence[Scalar]) -> list[Scalar]:
-    """Return bound conditions behind a bound policy."""
+    """Return the conjuncts of a policy, and conditions that fail only for rows that the policy shows."""
     if policy is None:
         return list(conditions)
     return [*conjuncts_of(policy), *[each if is_harmless(each) else _guarded_by(policy, each) for each in conditions]]

@@ -59,9 +59,9 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     hidden: bool = False
     is_system: bool = False
     row_name: str | None = None
-    """Its name in a whole row of a table or view, which has the present columns whatever an alias or a stored query calls them."""
+    """Its name in a whole row of a table or view, which has the current columns whatever an alias or a stored query calls them."""
     declared: SqlType | None = None
-    """The type that it was made with, if that has a domain or a modifier.  `type` then lacks these."""
+    """Its declared type, if that has a domain or a modifier.  `type` then lacks these."""
     origin: Origin | None = None
     """The column of a table or view whose values it has.  Clients look up its comment and NOT NULL, and update rows by it."""
 
@@ -101,7 +101,7 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     columns: tuple[RelationColumn, ...]
     qualifier: tuple[str, ...] = ()
     is_extended: bool = False
-    """Whether an outer join may give a row of NULLs for it."""
+    """Whether it is on the nullable side of an outer join."""
     is_scalar: bool = False
     """Whether it is a function with one column.  Then its own name stands for that column too."""
     is_cte: bool = False
@@ -173,7 +173,7 @@ class BaseSource:
         self.tree: PartitionTree | None = None
         """The partitions whose rows it has."""
         self.operands: Sequence[Scalar] = ()
-        """Those of that tree, bound."""
+        """The bound partition keys of that tree."""
 
     @property
     def is_stored(self) -> bool:
@@ -185,7 +185,7 @@ class BaseSource:
         return TableInput(self.input_name, tuple(self.positions))
 
     def conditions(self, more: Sequence[Scalar] = ()) -> list[Scalar]:
-        """Return the policy, and behind it the filters and some more conditions."""
+        """Return the policy, followed by the filters and some more conditions, which it guards."""
         return guarded(self.policy, [*self.filters, *more])
 
     def copy(self) -> "BaseSource":
@@ -199,7 +199,7 @@ class BaseSource:
         return self.conditions()
 
     def takes(self, condition: Scalar) -> bool:
-        """Tell whether a condition may see all rows of the table."""
+        """Tell whether a condition may be pushed down to the table."""
         return True
 
     def add_filter(self, condition: Scalar) -> None:
@@ -211,7 +211,7 @@ class PushdownSource(BaseSource):
     """A base table inside a sub-query or view, to which conditions on the query's outputs can be pushed down.
 
     inner: the table as the sub-query uses it; names: engine name of each output that is a column of it, and of that column.
-    allows: tells which conditions may pass.
+    allows: tells which conditions may be pushed down.
     """
 
     def __init__(self, inner: BaseSource, names: Mapping[str, str], allows: Callable[[Scalar], bool] = lambda _: True) -> None:
@@ -221,7 +221,7 @@ class PushdownSource(BaseSource):
         self._allows = allows
 
     def takes(self, condition: Scalar) -> bool:
-        """Tell whether a condition may pass all views above the table."""
+        """Tell whether a condition may be pushed down through all views above the table."""
         return self._allows(condition) and self._inner.takes(condition)
 
     def add_filter(self, condition: Scalar) -> None:
@@ -278,7 +278,7 @@ class QueryScope:
         self.engine_names = {column.engine_name for relation in relations for column in relation.columns}
         self.engine_names.update(column.engine_name for column in visible)
         self.named: dict[str, RelationColumn] = {}
-        """Its columns that names have meant so far, by engine name."""
+        """The columns that names have resolved to so far, by engine name."""
         self.aggregates: dict[str, Scalar] = {}
         """Aggregates of this query that stand in its sub-queries, by the engine name that replaces them there (`outer_aggregates`)."""
         self.clause_without_aggregates: str | None = "FROM"

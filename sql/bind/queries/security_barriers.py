@@ -1,4 +1,4 @@
-"""Keeps a query's conditions from the rows that a policy or a view hides, except for conditions that cannot raise an error.
+"""Security barriers: only conditions that cannot raise an error may see the rows that a policy or a view hides.
 
     t, with a policy that has sub-queries   ─▶   (SELECT * FROM (SELECT * FROM t WHERE policy LIMIT barrier) WHERE other filters of t)
 
@@ -30,7 +30,7 @@ def is_barrier(limit: Scalar | None) -> bool:
 
 
 def lift_policy_queries(state: QueryState) -> ChangeInput:
-    """Take the parts of policies that have sub-queries or await calls from their tables, because leaves cannot run them.
+    """Remove the conjuncts with sub-queries or awaited calls from the tables' policies, because leaf stages cannot run them.
 
     Return the function that puts them into a tree.
     """

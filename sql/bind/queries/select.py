@@ -21,7 +21,7 @@ from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
-from dsdb.sql.bind.queries.row_locks import bind_locks, lock_words
+from dsdb.sql.bind.queries.row_locks import bind_locks
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PushdownSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.coerce import require_equality
@@ -30,6 +30,7 @@ from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import equality_key, make_call
 from dsdb.sql.bind.scalars.pattern_order import has_other_order, in_using_order
 from dsdb.sql.bind.scalars.records import without_stars
+from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.errors import (
     AmbiguousColumnError,
     FeatureNotSupportedError,
@@ -132,7 +133,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
 
 
 def _has_reduction(body: Select) -> bool:
-    """Tell whether a grouped query has a user's aggregate.  Above the groups, it does not keep the engine from making these."""
+    """Tell whether a grouped query has a user's aggregate.  It runs above the grouping, so the engine can still group."""
     return any(map(reduction_of, own_nodes(*body.results)))
 
 
@@ -143,7 +144,7 @@ def _may_pass_spellings(body: Select) -> bool:
 
 
 def _pushdown_source(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
-    """Return a table for conditions on the outputs that are its columns."""
+    """Return a source that accepts conditions on those outputs which are plain columns of the table."""
     return PushdownSource(
         source,
         {
@@ -254,7 +255,7 @@ def _orders(state: QueryState, select: exp.Select, scope: QueryScope, items: Seq
 
 
 def _using_key(element: exp.Expr, node: Scalar, items: Sequence[_Item]) -> Scalar:
-    """Return a key in the order that USING asks for.  An output keeps its collation, so then the key is a value of its own."""
+    """Return the sort key for ORDER BY … USING.  If that changes an output's collation, the key repeats its expression."""
     if has_other_order(element, node):
         node = next((each.bound for each in items if _is_output(node, [each])), node)
     return in_using_order(element, node)

@@ -75,7 +75,7 @@ class Cte(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UserName(NamedTuple):
-    """How the statement calls a column, or a query of WITH.  relation: the alias of a column's table, if it has one."""
+    """The user's name for a column, or for a query of WITH.  relation: the alias of a column's table, if it has one."""
 
     relation: str
     name: str
@@ -130,9 +130,9 @@ class QueryState:
         self.stored_reads: list[tuple[NamedTable, Access | None]] = []
         """Those that views and policies name, each with the rights that it is read with."""
         self.named: dict[int, NamedTable] = {}
-        """Those of `reads` with a position in the text, by that, for queries that are stored."""
+        """The items of `reads` by their position in the text, for queries that are stored."""
         self.row_access = context.access
-        """Whose policies hold: the user's, or in a view its owner's."""
+        """The role whose policies apply: the user, or in a view its owner."""
         self.bind_write: Callable[[exp.Expr, Environment], BoundQuery] | None = None
         """Binds INSERT, UPDATE, DELETE and MERGE; None if the statement may not write."""
         self.policy_tables: list[int] = []
@@ -142,9 +142,9 @@ class QueryState:
         self.is_body = False
         """Whether that is a statement of a routine, which may lock rows."""
         self.computed: list[Scalar] | None = None
-        """The values that are computed before the plan runs (`computed_values`); None if nobody would compute them."""
+        """The values that are computed before the plan runs (`computed_values`); None if the caller cannot compute them."""
         self.cell_nodes = 0
-        """The nodes that cells of long VALUES were bound to, which count as tokens."""
+        """Number of bound nodes in long VALUES.  They count towards the limit on tokens."""
         self.view_depth = 0
         """Number of views around the query that is being bound."""
         self.view_count = 0
@@ -158,7 +158,7 @@ class QueryState:
         return self._bind_query(self, node, environment)
 
     def note_names(self, relation: Relation) -> None:
-        """Note how the statement calls the columns of a relation.  Those that an inner query has named keep their names."""
+        """Record the user's names for the columns of a relation.  Those that an inner query has named keep their names."""
         for found in relation.columns:
             self.user_names.setdefault(found.engine_name, UserName(relation.alias, found.name))
 
@@ -215,7 +215,7 @@ class QueryState:
         return found or self.names.table(parts, position=position_of(node))
 
     def row_policy(self, source: BaseSource, commands: Sequence[str], *, of_new_rows: bool = False) -> Scalar | None:
-        """Bind the condition of a table's policies for some commands, if they concern its reader.
+        """Bind the condition of a table's policies for some commands, if they apply to its reader.
 
         of_new_rows: the condition on rows that the statement writes.  Raises InsufficientPrivilegeError, InvalidObjectDefinitionError.
         """
@@ -283,12 +283,12 @@ class QueryState:
     def equality(self, left: RelationColumn, right: RelationColumn) -> Scalar:
         """Bind `left = right` for a column of USING.  Raises DatatypeMismatchError if the types cannot be compared."""
         common_type([left.type, right.type], "JOIN/USING")
-        return self.scalar(exp.EQ(this=_column("l"), expression=_column("r")), _pair_scope(left, right), Clause.JOIN)
+        return self.scalar(exp.EQ(this=exp.column("l"), expression=exp.column("r")), _pair_scope(left, right), Clause.JOIN)
 
     def merge_using_columns(self, left: RelationColumn, right: RelationColumn, side: str) -> Scalar:
         """Bind the column that USING makes of two, in their common type.  side: "", "LEFT", "RIGHT" or "FULL", the kind of join."""
         scope = _pair_scope(left, right)
-        nodes, _ = unify([self.scalar(_column(name), scope, Clause.JOIN) for name in "lr"], "JOIN/USING")
+        nodes, _ = unify([self.scalar(exp.column(name), scope, Clause.JOIN) for name in "lr"], "JOIN/USING")
         if side != "FULL":
             return nodes[1] if side == "RIGHT" else nodes[0]
         return coalesce_of(nodes, nodes[0].type).with_type(nodes[0].type)
@@ -300,10 +300,6 @@ def _without_outputs(tree: Query) -> Query:
         return tree
     is_needed = tree.first is None or tree.is_star or group_aggregates(*tree.values)
     return tree if is_needed else replace(tree, outputs=filler(tree.outputs[0].name))
-
-
-def _column(name: str) -> exp.Column:
-    return exp.column(name)
 
 
 def _pair_scope(left: RelationColumn, right: RelationColumn) -> QueryScope:

@@ -146,7 +146,7 @@ def _definitions(node: exp.Expr) -> list[exp.Expr]:
 
 
 def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Function:
-    """Bind one call.  is_alone: no other function, and no number, stands beside its rows."""
+    """Bind one call.  is_alone: it is the only function, without WITH ORDINALITY."""
     if not isinstance(node.this, exp.Func | exp.Dot):
         raise SqlSyntaxError("ROWS FROM takes calls of functions", position=position_of(node))
     function = call_in(node.this) or node.this

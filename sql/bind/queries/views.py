@@ -87,7 +87,7 @@ def _check_reader(state: QueryState, view: TableDescriptor, reader: Access) -> N
 
 
 def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:
-    """Keep the conditions of the outer query from the rows that a view hides, except those that cannot raise an error."""
+    """Add a security barrier: only outer conditions that cannot raise an error are pushed down into the view."""
     inner = {state.engine_name(): each for each in bound.columns}
     tree = Select(tuple(map(Output, inner, bound.values())), state.derived(bound.tree), limit=barrier())
     columns = [msgspec.structs.replace(each, engine_name=name) for name, each in inner.items()]

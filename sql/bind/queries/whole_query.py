@@ -1,4 +1,4 @@
-"""Binds the query of a statement, checks the rights that it needs, and gives all that the planner must know about it.
+"""Binds a top-level query, checks the rights that it needs, and collects the planner's input.
 
 Invariants:
 - A query needs rights on the tables, views and sequences that its text names.  A view reads its tables with the rights of its owner,
@@ -35,7 +35,7 @@ from dsdb.sql.types.sql_type import BIGINT, SqlType
 
 
 class Effects(msgspec.Struct, frozen=True, kw_only=True):
-    """What a bound query does.  reads: its tables; writes, locks: whether it does so to any row; calls: names of its functions."""
+    """The effects of a bound query.  reads: its tables; writes, locks: whether it writes or locks rows; calls: names of its functions."""
 
     reads: tuple[TableDescriptor, ...] = ()
     writes: bool = False
@@ -44,7 +44,7 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
     calls_with_effect: bool = False
     """Whether it calls a function such as nextval(), or a volatile one of a user."""
     has_volatile: bool = False
-    """Whether it calls such a function, or one such as random()."""
+    """Whether it calls any volatile function, such as random()."""
     routines: tuple[RoutineCall, ...] = ()
     """The functions that it calls and that run statements: those of users, except inlined ones, and those of large objects."""
     has_routines: bool = False
@@ -59,7 +59,7 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """A bound query that is no part of another.  columns: of its result; sources: the base tables that it reads; names: for EXPLAIN."""
+    """A bound top-level query.  columns: of its result; sources: the base tables that it reads; names: for EXPLAIN."""
 
     tree: Query
     columns: tuple[ResultColumn, ...]
@@ -86,7 +86,7 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def locks_result(self) -> bool:
-        """Whether its outermost SELECT has FOR UPDATE or a relative."""
+        """Whether its outermost SELECT has a locking clause."""
         return isinstance(self.tree, Select) and bool(self.tree.locks)
 
 
@@ -101,7 +101,7 @@ def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int,
 
 
 def with_limit(query: WholeQuery, count: int) -> WholeQuery | None:
-    """Return a query with a LIMIT; None if it cannot simply get one."""
+    """Return a query with a LIMIT; None if it is no SELECT, or has one."""
     tree = query.tree
     if not isinstance(tree, Select) or tree.limit:
         return None
@@ -114,7 +114,7 @@ def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext
     return QueryState(catalog, database_id, "" if database is None else database.name, context, bind_query)
 
 
-def used_columns(state: QueryState, bound: BoundQuery) -> set[str]:
+def used_columns(state: QueryState, bound: BoundQuery | WholeQuery) -> set[str]:
     """Return the engine names of the columns of tables that a query uses."""
     return column_names([bound.tree, *[condition for source in state.sources for condition in source.filters]])
 

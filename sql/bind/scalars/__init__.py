@@ -1,5 +1,5 @@
-"""Binds scalar expressions, and evaluates them on single rows.
+"""Binds scalar expressions.
 
 Start with `scalar`, whose `bind_scalar` binds an expression.  `binder` dispatches each syntax node to its rule; `leaves`, `conditions`,
-`operators`, `special_syntax` and `calls` have the rules.  `evaluate` compiles a bound expression to a Python function.
+`operators`, `special_syntax`, `calls` and `aggregates` have the rules.  `coerce` converts types, and `overloads` chooses functions.
 """

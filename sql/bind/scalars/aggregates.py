@@ -339,7 +339,7 @@ _HYPOTHETICAL = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
 
 
 class DirectArgument(exp.Expression, exp.Func):
-    """A parsed value of the further row."""
+    """A parsed direct argument: a value of the hypothetical row."""
 
 
 @rule(DirectArgument)
@@ -353,12 +353,12 @@ def _bind_direct(node: exp.Expr, binder: Binder) -> Scalar:
 
 
 def _is_hypothetical(node: exp.Expr) -> bool:
-    """Tell whether a parsed node is such a call with its WITHIN GROUP."""
+    """Tell whether a parsed node calls a hypothetical-set aggregate."""
     return isinstance(node, exp.WithinGroup) and isinstance(node.this, exp.Anonymous) and node.this.name in _HYPOTHETICAL
 
 
 def _as_counts(node: exp.Expr, condition: exp.Expr | None) -> exp.Expr:
-    """Return the expression for a call.  condition: of its FILTER.  Raises UndefinedFunctionError.
+    """Rewrite a hypothetical-set aggregate to a parsed expression of counts.  condition: of its FILTER.  Raises UndefinedFunctionError.
 
     rank(v) WITHIN GROUP (ORDER BY x)          ─▶  1 + count(*) FILTER (WHERE x sorts before v)
     dense_rank                                 ─▶  the same with count(DISTINCT ROW(x))

@@ -52,7 +52,7 @@ def array_of_items(items: list[Scalar], position: int | None, convert: Callable[
     assert make is not None, made
     if (computed := fold_literals(made.operands, made.type, make)) is not None:
         return computed
-    if sum(map(is_constant, made.operands)) == len(items):  # pins all at once
+    if sum(map(is_constant, made.operands)) == len(items):  # `sum` pins all literals in one pass
         return constant(make(*map(constant_of, made.operands)), made.type, position=position)
     return made
 
@@ -71,7 +71,7 @@ def _bind_bracket(node: exp.Expr, binder: Binder) -> Scalar:
         node = node.this
     operand = binder.bind(node)
     while subscripts:
-        # All subscripts of an array are its own, except for the keys of an item that is a document.
+        # An array takes all subscripts, except for the keys into an item of JSON.
         element = operand.type.element
         keys = (at for at, each in enumerate(subscripts) if at and (element is None or (element.is_json and each.is_string)))
         count = len(subscripts) if operand.type == HSTORE else next(keys, len(subscripts))
@@ -123,7 +123,7 @@ def _subscript(node: exp.Expr, binder: Binder) -> Scalar:
 
 
 def items_of(array: Scalar) -> list[Scalar] | None:
-    """Return the items of a bound array that is written out; None for others."""
+    """Return the items of an array constant or constructor; None for other arrays."""
     element = array.type.element
     if is_literal(array) and element is not None:
         return slot_of(array).items_of(array, element)

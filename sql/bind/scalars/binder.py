@@ -42,7 +42,7 @@ class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
     type: SqlType
     nullable: bool
     meant_type: SqlType | None = None
-    """As of a `Scalar`."""
+    """See `Scalar.meant_type`."""
 
 
 class WholeRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,7 +68,7 @@ class TableRow(msgspec.Struct, frozen=True, kw_only=True):
     is_returned: bool
     action: ScopeColumn | None
     operands: Sequence[Scalar] | None = None
-    """As of `Relation`."""
+    """See `Relation.operands`."""
 
 
 class Scope(Protocol):
@@ -120,11 +120,11 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     is_seeded: bool = False
     names: Names | None = None
     is_validating: bool = False
-    """Whether the statement is only checked, as a part of a new routine's body.  Its indexes may be created later."""
+    """Whether the statement is only validated, as a part of a new routine's body.  Its indexes may be created later."""
     called: list[RoutineDescriptor] = []
     """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
     is_fixed: bool = False
-    """Whether the values are stored in an index or a generated column, so that no session's search path may decide them."""
+    """Whether the values are stored in an index or a generated column, so that they must not depend on the search path."""
     is_in_policy: bool = False
     """Whether the expression is part of a policy of row-level security."""
 

@@ -19,7 +19,7 @@ from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.json_building import JSON_CALLS
 from dsdb.sql.bind.scalars.json_constructors import CLAUSE_CONSTRUCTORS, CONSTRUCTORS, returned_by_aggregate
 from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
-from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
+from dsdb.sql.bind.scalars.overloads import make_call, no_such_function, without_longer_cast
 from dsdb.sql.bind.scalars.ranges import multirange_of, range_constructor
 from dsdb.sql.bind.scalars.record_functions import RECORD_FUNCTIONS, constructed_hstore, populated, populated_row
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
@@ -75,12 +75,7 @@ from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
 
 _NOW = frozenset({"now", "transaction_timestamp", "statement_timestamp"})
-_SETTINGS = {
-    "current_database": "current_database",
-    "current_schema": "current_schema",
-    "current_user": "current_user",
-    "version": "version",
-}
+_SETTINGS = ("current_database", "current_schema", "current_user", "version")
 _CLOCKS = {"current_timestamp": TIMESTAMPTZ, "localtimestamp": TIMESTAMP, "localtime": TIME, "current_time": TIMETZ}
 
 
@@ -163,7 +158,7 @@ def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
 
 
 def _bind_setting(node: exp.Expr, _: list[exp.Expr], binder: Binder) -> Scalar:
-    return setting(_SETTINGS[str(node.this)], binder)
+    return setting(str(node.this), binder)
 
 
 def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
@@ -190,7 +185,7 @@ def _bind_as_cast(node: exp.Expr, arguments: list[Scalar], target: SqlType, bind
         time = arguments[1] if types[1] == TIMETZ and target == TIMESTAMPTZ else coerce(arguments[1], TIME)
         arguments = [make_call("+", [coerce(arguments[0], DATE), time], position_of(node))]
     elif len(types) != 1 or types[0].is_row or not (is_unknown(arguments[0]) or cast_context(types[0], target)):
-        raise UndefinedFunctionError(f"function {node.this}({', '.join(map(str, types))}) does not exist", position=position_of(node))
+        raise no_such_function(str(node.this), arguments, position_of(node))
     return cast_to(with_clock(arguments[0], target, binder), target)
 
 

@@ -4,7 +4,7 @@ pg_identify_object(c, o, 0)          ─▶  ROW(OBJECT_IDENTITY(c, o, 0)[1], �
 _pg_char_max_length(type, modifier)  ─▶  TYPE_SIZE(type, modifier, 'characters')
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from sqlglot import exp
 
@@ -12,11 +12,11 @@ from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.domains import with_test
-from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.records import place_of_field
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, InformationDomain
-from dsdb.sql.errors import SqlError, UndefinedFunctionError
+from dsdb.sql.errors import UndefinedFunctionError
 from dsdb.sql.functions.domains import RULE, TESTED_VALUE
 from dsdb.sql.ir.scalars import TESTED, Comparator, Or, Scalar, call_by_key, case_of, column, connected, constant
 from dsdb.sql.parse.parser import position_of
@@ -65,17 +65,12 @@ _TRUE_FIELDS = {"_pg_truetypid": ("atttypid", "typbasetype"), "_pg_truetypmod": 
 """The column of pg_attribute that each function returns, and the one of pg_type that takes its place for a domain."""
 
 
-def _no_such_function(node: exp.Expr, arguments: Sequence[Scalar]) -> SqlError:
-    types = ", ".join([str(argument.type) for argument in arguments])
-    return UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node))
-
-
 def _call(node: exp.Expr, arguments: list[Scalar], function: str, *more: str) -> Scalar:
-    """Make the call that stands for a parsed one.  Errors name that one."""
+    """Make the internal call for a parsed one.  Errors name the parsed call."""
     try:
         return make_call(function, [*arguments, *[constant(text, TEXT) for text in more]], position_of(node))
     except UndefinedFunctionError:
-        raise _no_such_function(node, arguments) from None
+        raise no_such_function(node.name, arguments, position_of(node)) from None
 
 
 def _bind_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
@@ -101,7 +96,7 @@ def _bind_true_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
 
     def field(side: int, name: str) -> Scalar:
         if len(rows) != 2 or (place := place_of_field(rows[side].type, name, position_of(node))) is None:
-            raise _no_such_function(node, rows)
+            raise no_such_function(node.name, rows, position_of(node))
         return field_of(rows[side], place)
 
     is_domain = compare(Comparator.EQ, coerce(field(1, "typtype"), TEXT), constant("d", TEXT))
@@ -109,7 +104,7 @@ def _bind_true_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
 
 
 def with_information_check(value: Scalar, domain: InformationDomain) -> Scalar:
-    """Make a value of its base pass the constraint of cardinal_number or yes_or_no."""
+    """Check a value of the base type against the constraint of cardinal_number or yes_or_no."""
     tested = column(TESTED, domain.base, nullable=True)
     if domain.base.is_integer:
         holds = compare(Comparator.GE, tested, constant(0, INT))

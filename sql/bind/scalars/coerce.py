@@ -72,7 +72,7 @@ def is_unknown(node: Scalar) -> bool:
 
 
 def with_inferred_type(node: Scalar) -> Scalar:
-    """Return a parameter without a type with the one that a conversion has given it since; any other node as it is."""
+    """Give an untyped parameter the type that has been inferred for it since it was bound.  Other nodes stay as they are."""
     if isinstance(node, Parameter) and node.types is not None and is_unknown(node):
         return node.with_type(node.types.get(node.number))
     return node
@@ -288,7 +288,7 @@ def _cast(node: Scalar, target: SqlType, explicit: bool) -> Scalar:
 
 
 def require_order(node: Scalar) -> Scalar:
-    """Return a node whose values are sorted or compared by size.
+    """Check that a node's type has an ordering operator, and return the node.
 
     Raises: UndefinedFunctionError for JSON, also in a row.
     """
@@ -298,7 +298,7 @@ def require_order(node: Scalar) -> Scalar:
 
 
 def require_equality(node: Scalar) -> Scalar:
-    """Return a node whose values are grouped or made distinct.  Raises UndefinedFunctionError for JSON."""
+    """Check that a node's type has an equality operator, and return the node.  Raises UndefinedFunctionError for JSON."""
     if has_json(type_ := node.type):
         raise UndefinedFunctionError(f"could not identify an equality operator for type {type_}", hint=_JSON_HINT, position=node.position)
     return node
@@ -319,7 +319,7 @@ def with_blanks(node: Scalar) -> Scalar:
 
 
 _RELABELLED = (TypeName.TEXT, TypeName.VARCHAR, TypeName.NAME, TypeName.INTERNAL_CHAR)
-"""Types whose values are texts without a change."""
+"""Types that are binary-coercible to TEXT."""
 
 
 def without_relabelling(node: Scalar) -> Scalar:

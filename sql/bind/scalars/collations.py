@@ -39,7 +39,7 @@ def in_locale(locale: Locale | None) -> Iterator[None]:
 
 
 def collation_of_type(type_: SqlType) -> Collation | None:
-    """Return the collation of a type's values.  NAME has "C", which only a database with a locale must tell from the default."""
+    """Return the collation of a type's values.  NAME has "C", which differs from the default only in a database with a locale."""
     return type_.item_collation or (C_COLLATION if type_.is_name and current_locale() is not None else None)
 
 
@@ -54,7 +54,7 @@ def has_collation(nodes: Sequence[Scalar]) -> bool:
 
 
 def common_collation(nodes: Sequence[Scalar]) -> Collation | None:
-    """Return the collation that follows from some bound operands; None for the default.  Raises CollationMismatchError."""
+    """Derive the collation of some bound operands; None for the default.  Raises CollationMismatchError."""
     explicit = list(dict.fromkeys([named(collation_of(node)) for node in nodes if is_explicit(node)]))
     if len(explicit) > 1:
         one, other = (each or DEFAULT_NAME for each in explicit[:2])

@@ -6,7 +6,7 @@
 From there on the order is part of a type, like that of any collation.  The planner compares it with the order of an index's keys.
 
 Invariants:
-- All that sorts values, or compares their sizes, takes them from `in_database_order`.
+- Every sort and every ordering comparison takes its operands from `in_database_order`.
 - In a database whose order is that of code points, no node changes.
 """
 
@@ -41,7 +41,7 @@ def _ordered(type_: SqlType, order: Collation) -> SqlType:
 
 
 def sorted_value(node: Scalar) -> Scalar:
-    """Do the same for a value that rows are sorted by."""
+    """Apply `in_database_order` to a sort key."""
     return in_database_order([node])[0]
 
 
@@ -51,7 +51,7 @@ def unordered(node: Scalar) -> Scalar:
 
 
 def before_ordering(node: Scalar) -> Scalar:
-    """Return the value that `in_database_order` has made a node of; any other node as it is."""
+    """Undo `in_database_order`.  Other nodes stay as they are."""
     if isinstance(node, Cast) and (type_ := node.type) != (own := node.operands[0].type) and with_default_order(type_, None) == own:
         return node.operands[0]
     return node

@@ -58,7 +58,7 @@ class DomainBinder(Protocol):
         """Bind the stored text of a constraint, in which the value is the column TESTED of a type."""
 
     def computed(self, bound: Scalar) -> Scalar:
-        """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
+        """Compile the calls of users' functions in an expression to synchronous ones.  Raises FeatureNotSupportedError."""
 
 
 _binder: ContextVar[DomainBinder | None] = ContextVar("binder of domains", default=None)
@@ -76,7 +76,7 @@ def checking_domains(binder: DomainBinder) -> Iterator[None]:
 
 
 def checked(node: Scalar, type_: SqlType) -> Scalar:
-    """Make a node of a type's base one of the type, which has domains.  Raises FeatureNotSupportedError."""
+    """Convert a node from a base type to a type with domains, and check their constraints.  Raises FeatureNotSupportedError."""
     binder = _binder.get()
     test = None if binder is None else bind_test(type_, binder, is_for_engine=True)
     if test is None:
@@ -136,7 +136,7 @@ def with_value(test: Scalar, value: Scalar) -> Scalar:
 
 
 def _rules(type_: SqlType, value: Scalar, binder: DomainBinder, is_for_engine: bool) -> Iterator[Scalar]:
-    """Yield the tests of a domain.  Errors name it, whichever domain below it has the constraint."""
+    """Yield the tests of a domain.  Errors name it, also for the constraints of its base domains."""
     domains = domains_of(type_, binder.catalog)
     schema = binder.catalog.schema_by_id(domains[0].schema_id)
     name = ".".join(map(quoted_name, binder.names.type_parts(type_)))

@@ -14,13 +14,13 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import rules_for
-from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.bind.scalars.session_formats import formatted_call
 from dsdb.sql.bind.stored.notes import current_notes, note_since
 from dsdb.sql.bind.type_names import built_in_type, type_from
 from dsdb.sql.catalog.code.named_types import id_of_type, types_within
-from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedFunctionError, UndefinedObjectError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
 from dsdb.sql.functions.formats import define_formatted, text_parser
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.rows.general import define_of_rows
@@ -85,8 +85,7 @@ def bind_error_info(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binde
     """Bind pg_input_error_info(): a row whose fields are NULL if the text is valid."""
     bound = list(map(binder.bind, arguments))
     if len(bound) != 2 or not all(is_unknown(each) or each.type.is_text for each in bound):
-        types = ", ".join([str(each.type) for each in bound])
-        raise UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node))
+        raise no_such_function(node.name, bound, position_of(node))
     note_since(4)
     (text, name), type_ = [coerce(each, TEXT) for each in bound], TEXT
     if is_constant(name) and constant_of(name) not in (None, _JSON_PATH):

@@ -1,4 +1,4 @@
-"""Binds the functions that build JSON: to_json, json_build_object, json_agg and their like, with their JSONB forms.
+"""Binds the functions that build JSON: to_json, json_build_object, json_agg and the like, with their JSONB forms.
 
     json_build_object('id', t.id, 'name', t.name)
         ─▶  AS_JSON(concat('{', '"id"', ' : ', t.id::text, …, '}'))
@@ -51,7 +51,7 @@ def _separated(parts: Sequence[Scalar], separator: str) -> list[Scalar]:
 
 
 def _piece_of_rows(value: Scalar) -> Scalar:
-    """Return the JSON text of a bound row, or of an array of rows.  A row that is written out is not built."""
+    """Return the JSON text of a bound row, or of an array of rows.  A row constructor is not evaluated as a row."""
     fields, items = value.type.fields, items_of_row(value)
     if fields is not None and items is not None:
         return _row(list(zip(fields.names, map(piece_of, items))))
@@ -163,7 +163,7 @@ def distinct_aggregate(
 
 
 def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder, key_place: int | None = 0) -> list[Scalar]:
-    """Return the arguments with which the engine builds the JSON of an aggregate: a piece, and what separates pieces."""
+    """Return the arguments with which the engine builds the JSON of an aggregate: a piece and a separator."""
     if "object" in name:
         if len(arguments) != 2:
             raise SqlSyntaxError(f"{name} takes a key and a value")

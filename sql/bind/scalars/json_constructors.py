@@ -57,7 +57,7 @@ def check_arguments(node: exp.Expr, arguments: Sequence[exp.Expr], count: int) -
         raise SqlSyntaxError(f"{node.name.upper()} takes {('one argument', 'two arguments')[count - 1]}", position=position_of(node))
 
 
-# ---- JSON that is given ----
+# ---- JSON input ----
 
 
 def _as_text(value: Scalar) -> Scalar | None:
@@ -255,7 +255,7 @@ def standard_aggregate(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Bi
 
 
 def gathered_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder) -> list[Scalar]:
-    """Return the argument of one of GATHERING_AGGREGATES: the piece of a row, with what precedes it."""
+    """Return the argument of one of GATHERING_AGGREGATES: the piece of a row, after its separator or key."""
     if len(arguments) != 1 + ("object" in name):
         raise UndefinedFunctionError(f"function {name} does not exist with {len(arguments)} arguments")
     value = binder.bind(arguments[-1])

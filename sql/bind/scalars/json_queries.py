@@ -166,7 +166,7 @@ def _converted_default(value: Scalar, type_: SqlType, position: int | None) -> S
 
 
 def _typed(text: Scalar, type_: SqlType, instead: Scalar | None) -> Scalar:
-    """Convert the text of a result.  instead: takes the place of a value that a domain refuses."""
+    """Convert the text of a result.  instead: replaces a value that violates a domain."""
 
     def convert(value: Scalar, base: SqlType) -> Scalar:
         value = value.with_type(base) if base.is_json else cast(value, base, explicit=False)

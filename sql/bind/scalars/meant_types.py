@@ -1,12 +1,12 @@
-"""Texts that stand for values of another type: the result of pg_typeof(), a REGTYPE in PostgreSQL, and client_addr, an INET.
+"""Values that are TEXT in dsdb but have another type in PostgreSQL, their *meant type*: pg_typeof() is a REGTYPE, client_addr an INET.
 
-Released versions give these as TEXT, so they stay TEXT.  They convert only where a text does not fit:
+Released versions give these as TEXT, so they stay TEXT.  They convert to the meant type only where a text does not fit:
 
     pg_typeof(1) = 'integer'             two texts
     pg_typeof(1) = 'int4'::regtype       two oids
     host(client_addr)                    host(client_addr::inet)
 
-Likewise N'…' is a CHAR, which released versions took for a literal without a type.  It stands for one where a text does not fit.
+Likewise N'…' is a CHAR, which released versions took for a literal without a type.  It is untyped where a text does not fit.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ MEANT_COLUMNS: dict[Origin | None, SqlType] = {
 
 
 def is_meant_for(node: Scalar, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> bool:
-    """Tell whether a node stands for a value that converts to a type, which is no text."""
+    """Tell whether a node's meant type converts to a target that is no text."""
     meant = node.meant_type
     if meant is None or not node.type.is_text or target.is_text:
         return False
@@ -38,7 +38,7 @@ def is_meant_for(node: Scalar, target: SqlType, context: CastContext = CastConte
 
 
 def as_meant(node: Scalar, *, is_released: bool = False) -> Scalar:
-    """Convert a node to the type that it stands for, if there is one.  is_released: released versions take this use too."""
+    """Convert a node to its meant type, if it has one.  is_released: released versions accept this use too."""
     meant = node.meant_type
     if meant is None or not node.type.is_text:
         return node
@@ -53,7 +53,7 @@ def as_meant(node: Scalar, *, is_released: bool = False) -> Scalar:
 
 
 def beside_meant(nodes: Sequence[Scalar]) -> Sequence[Scalar]:
-    """Convert those of some operands that stand for a value of the kind of another operand, or of its items."""
+    """Convert operands to their meant type, if that has an implicit cast from or to another operand, or its items."""
     meant = next(filter(None, [node.meant_type for node in nodes]), None)
     if meant is None:
         return nodes

@@ -79,12 +79,17 @@ def choose_overload(name: str, arguments: Sequence[Scalar], position: int | None
         )
     if name in BY_NAME:
         takes = ", ".join(f"{name}({', '.join(overload.arguments)})" for overload in BY_NAME[name][:4])
-        raise UndefinedFunctionError(f"function {name}({shown}) does not exist", hint=f"there is {takes}", position=position)
+        raise no_such_function(name, arguments, position, f"there is {takes}")
     if (reason := why_absent(name, "functions", "functions of extensions")) is not None:
         raise FeatureNotSupportedError(f"the function {name} is not supported", detail=reason, position=position)
     close = difflib.get_close_matches(name, [known for known in BY_NAME if known[0].isalpha()], n=1)
-    hint = f'did you mean "{close[0]}"?' if close else None
-    raise UndefinedFunctionError(f"function {name}({shown}) does not exist", hint=hint, position=position)
+    raise no_such_function(name, arguments, position, f'did you mean "{close[0]}"?' if close else None)
+
+
+def no_such_function(name: str, arguments: Sequence[Scalar], position: int | None, hint: str | None = None) -> UndefinedFunctionError:
+    """Return the error for a call whose arguments no function of a name takes."""
+    types = ", ".join([str(argument.type) for argument in arguments])
+    return UndefinedFunctionError(f"function {name}({types}) does not exist", hint=hint, position=position)
 
 
 _SORTING = frozenset({"min", "max", "greatest", "least", "percentile_disc"})
@@ -150,7 +155,7 @@ def _fit_items(overload: Overload, arguments: list[Scalar]) -> tuple[list[Scalar
 
 _SORTING_ITEMS = frozenset({f"{symbol}{word}" for symbol in ("<", "<=", ">", ">=") for word in ("ANY", "ALL")})
 _ORDERING = _SORTING | _SORTING_ITEMS | {"array_sort", "width_bucket"}
-"""The functions that compare their arguments by size."""
+"""The functions that order their arguments."""
 
 
 class _Values(Sequence[Any]):
@@ -298,7 +303,7 @@ def canonical_value(node: Scalar) -> Scalar | None:
 
 
 def _locale_of(collation: Collation | None) -> str:
-    """Return the locale whose letters a collation has, as `Locale.cases` has it."""
+    """Return the locale that defines the letters of a collation, as `Locale.cases` has it."""
     if collation is None or collation.is_default:
         locale = current_locale()
         return "" if locale is None else locale.cases

@@ -9,11 +9,11 @@ from collections.abc import Sequence
 
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import checked, rules_for
-from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.bind.scalars.session_formats import formatted_call
 from dsdb.sql.bind.stored.notes import note_since
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.rows.documents import RECORD_TEST
 from dsdb.sql.ir.scalars import Scalar, case_of, conjunction, constant, null_test
@@ -28,8 +28,7 @@ def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> S
     """Make the row of such a call, the array of its rows, or the result of RECORD_TEST, from its bound arguments.  Raises SqlErrors."""
     document = JSONB if name.startswith("jsonb") else JSON
     if len(arguments) != 2 or not (is_unknown(arguments[1]) or arguments[1].type == document):
-        types = ", ".join([str(argument.type) for argument in arguments])
-        raise UndefinedFunctionError(f"function {name}({types}) does not exist", hint=f"It takes a row and {document}.", position=position)
+        raise no_such_function(name, arguments, position, f"It takes a row and {document}.")
     type_ = arguments[0].type
     if not type_.is_row:
         raise DatatypeMismatchError(f"first argument of {name} must be a row type", position=position)
@@ -73,10 +72,7 @@ def constructed_hstore(arguments: Sequence[Scalar], position: int | None) -> Sca
 def populated_row(arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make populate_record(…) of bound arguments.  Raises SqlErrors."""
     if len(arguments) != 2 or not (is_unknown(arguments[1]) or arguments[1].type == HSTORE):
-        types = ", ".join([str(argument.type) for argument in arguments])
-        raise UndefinedFunctionError(
-            f"function populate_record({types}) does not exist", hint="It takes a row and hstore.", position=position
-        )
+        raise no_such_function("populate_record", arguments, position, "It takes a row and hstore.")
     type_, declared = arguments[0].type, arguments[0].declared_type
     if not type_.is_row:
         raise DatatypeMismatchError("first argument must be a rowtype", position=position)

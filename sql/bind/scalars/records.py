@@ -1,6 +1,6 @@
-"""Rules that bind rows as values: ROW(a, b) or (a, b), the row `t` or `t.*` of a table, and the fields `(x).f` and `(x).*`.
+"""Rules that bind composite values: ROW(a, b) or (a, b), the row `t` or `t.*` of a table, and the fields `(x).f` and `(x).*`.
 
-Not here: the nodes that they make (`row_values`); comparisons between two written rows, which compare column by column (`conditions`).
+Not here: the nodes that they make (`row_values`); comparisons between two row constructors, which compare column by column (`conditions`).
 """
 
 from collections.abc import Callable, Sequence

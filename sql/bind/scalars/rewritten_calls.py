@@ -1,4 +1,4 @@
-"""Functions that the binder writes with others, because they depend on the statement or on the type of any argument.
+"""Functions that the binder rewrites to others, because they depend on the statement or on the type of any argument.
 
 age(x) ─▶ age(CURRENT_DATE, x)        timeofday() ─▶ to_char(clock_timestamp(), …)        random() ─▶ SEEDED_RANDOM(), after setseed()
 """
@@ -12,7 +12,7 @@ from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.collations import collation_of
 from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
-from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError, UndefinedFunctionError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
@@ -49,7 +49,7 @@ def _bind_time_of_day(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
 
 
 def _bind_random(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
-    """Bind random() or one of DRAWN.  After setseed() it has an effect, which statements can have, but no expressions of tables."""
+    """Bind random() or one of DRAWN.  After setseed() it has an effect, which stored expressions may not have."""
     is_seeded = binder.context.bind_subquery is not None and (
         binder.context.is_seeded or any(call.name == "setseed" for call in find_all(node.root(), exp.Anonymous))
     )
@@ -59,8 +59,7 @@ def _bind_random(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> S
     try:
         return make_call(DRAWN[node.name], [draw, *bound], position_of(node))
     except UndefinedFunctionError:
-        types = ", ".join([str(each.type) for each in bound])
-        raise UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node)) from None
+        raise no_such_function(node.name, bound, position_of(node)) from None
 
 
 def _bind_zone(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:

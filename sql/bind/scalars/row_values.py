@@ -1,4 +1,4 @@
-"""Makes the bound nodes of rows as values: a row of its items, a field of a row, and tests of NULL.  Matches the types of rows.
+"""Makes the bound nodes of composite values: row constructors, field selections and NULL tests.  Matches composite types.
 
     (ROW(a, b)).f1      ─▶  a                 so a row that is only taken apart, or made JSON, is never built
     (c).f1              ─▶  ROW_FIELD(c, 0)
@@ -75,7 +75,7 @@ def field_of(row: Scalar, place: int) -> Scalar:
 
 
 def _is_droppable(item: Scalar) -> bool:
-    """Tell whether nothing but its value depends on an item.  An aggregate, for one, decides on the number of rows."""
+    """Tell whether an unused item can be dropped.  An aggregate cannot, because it changes the number of rows."""
     return isinstance(item, Constant | ColumnRef | Parameter)
 
 

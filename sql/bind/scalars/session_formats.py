@@ -129,7 +129,7 @@ _NOW = -1
 
 
 def clock_reading(text: Scalar, target: SqlType) -> Scalar:
-    """Make the call that reads a node of type TEXT as a type, in the present formats.
+    """Make the call that parses a TEXT node as a type, in the current formats.
 
     The text may have a word such as `now`, which each execution evaluates again:
 

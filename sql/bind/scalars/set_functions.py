@@ -16,7 +16,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_exactly, is_unknown
-from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 from dsdb.sql.bind.scalars.record_functions import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.row_values import make_row
@@ -27,7 +27,6 @@ from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
     IndeterminateTypeError,
-    SqlError,
     SqlSyntaxError,
     UndefinedFunctionError,
 )
@@ -99,7 +98,7 @@ def check_set_place(node: exp.Expr, binder: Binder) -> None:
 
 
 def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Scalar:
-    """Bind such a call as one value.  Raises FeatureNotSupportedError."""
+    """Bind a set-returning call in an expression, as one value.  Raises FeatureNotSupportedError."""
     name, position = node.name, position_of(node)
     check_set_place(node, binder)
     columns = set_columns(name, arguments, binder.bind, position)
@@ -107,7 +106,7 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
     if len(columns) == 1:
         return values[0]
     if name == UNNEST and len(arguments) > 1:
-        raise _no_such_function(name, list(map(binder.bind, arguments)), position, "It takes several arrays only in FROM.")
+        raise no_such_function(name, list(map(binder.bind, arguments)), position, "It takes several arrays only in FROM.")
     return msgspec.structs.replace(make_row(values, row_of([field for field, _ in columns], map(type_of, values))), has_free_items=True)
 
 
@@ -126,11 +125,6 @@ def ordinality() -> Scalar:
     return _set_call(ORDINALITY, [], BIGINT)
 
 
-def _no_such_function(name: str, arguments: Sequence[Scalar], position: int | None, hint: str | None = None) -> SqlError:
-    types = ", ".join(str(argument.type) for argument in arguments)
-    return UndefinedFunctionError(f"function {name}({types}) does not exist", hint=hint, position=position)
-
-
 # ---- Series ----
 
 
@@ -146,7 +140,7 @@ def _series(name: str, arguments: list[Scalar], position: int | None) -> Columns
     names = {type_.name for type_ in types[:2]}
     has_zone = len(arguments) == 4 and (types[3].is_text or types[3].is_unknown)
     if len(arguments) != 3 + has_zone or not names <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.UNKNOWN}:
-        raise _no_such_function(name, arguments, position)
+        raise no_such_function(name, arguments, position)
     if has_zone:
         note_since(4)
         return [("", _series_in_zone(arguments))]
@@ -188,7 +182,7 @@ def _partition_tree(name: str, arguments: list[Scalar], position: int | None) ->
 
 def _relation_oid(name: str, arguments: list[Scalar], position: int | None) -> Scalar:
     if len(arguments) != 1:
-        raise _no_such_function(name, arguments, position)
+        raise no_such_function(name, arguments, position)
     return coerce(coerce(arguments[0], REGCLASS), OID)
 
 
@@ -200,19 +194,19 @@ _WITHOUT_ROWS = {
 
 def _without_rows(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     if len(arguments) != 1:
-        raise _no_such_function(name, arguments, position)
+        raise no_such_function(name, arguments, position)
     return [(field, _items(constant((), array_of(type_)))) for field, type_ in _WITHOUT_ROWS[name].items()]
 
 
 def _tablespace_databases(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     if len(arguments) != 1:
-        raise _no_such_function(name, arguments, position)
+        raise no_such_function(name, arguments, position)
     return [("", _items(make_call("TABLESPACE_DATABASES", [coerce(arguments[0], OID)], position)))]
 
 
 def _listening_channels(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     if arguments:
-        raise _no_such_function(name, arguments, position)
+        raise no_such_function(name, arguments, position)
     return [("", _items(make_call("LISTENING_CHANNELS", [], position)))]
 
 
@@ -220,7 +214,7 @@ def _open_ids(name: str, arguments: list[Scalar], position: int | None) -> Colum
     try:
         return [("", _items(make_call(name.upper().replace("_XIP", "_OPEN"), arguments, position)))]
     except UndefinedFunctionError:
-        raise _no_such_function(name, arguments, position) from None
+        raise no_such_function(name, arguments, position) from None
 
 
 # ---- Arrays ----
@@ -237,7 +231,7 @@ def _check_array(name: str, arguments: Sequence[Scalar], position: int | None) -
     if arguments and arguments[0].type.element is not None:
         return
     if not arguments or not is_unknown(arguments[0]):
-        raise _no_such_function(name, arguments, position, "It takes an array.")
+        raise no_such_function(name, arguments, position, "It takes an array.")
     if name != UNNEST:
         raise DatatypeMismatchError("could not determine polymorphic type because input has type unknown", position=position)
     types = ", ".join(str(argument.type) for argument in arguments)
@@ -290,7 +284,7 @@ def _rights(name: str, arguments: list[Scalar], position: int | None) -> Columns
 def _options(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     """Bind the names and values of options such as `fillfactor=70`.  One without `=` has no value."""
     if len(arguments) != 1:
-        raise _no_such_function(name, arguments, position)
+        raise no_such_function(name, arguments, position)
     option = _items(coerce(arguments[0], array_of(TEXT)))
     parts = {"option_name": "^([^=]*)", "option_value": "=(.*)"}
     return [(field, make_call("substring", [option, constant(pattern, TEXT)], position)) for field, pattern in parts.items()]
@@ -300,9 +294,9 @@ def _options(name: str, arguments: list[Scalar], position: int | None) -> Column
 
 
 def _of_text(function: str, name: str, arguments: list[Scalar], position: int | None) -> Columns:
-    """Bind a function that takes a text apart.  function: returns all parts as one value."""
+    """Bind a function that splits a text.  function: returns all parts as one value."""
     if len(arguments) not in (2, 3) or not all(each.type.is_text or is_unknown(each) for each in arguments):
-        raise _no_such_function(name, arguments, position, "It takes two or three texts.")
+        raise no_such_function(name, arguments, position, "It takes two or three texts.")
     parts = make_call(function, arguments, position)
     return [("", _items(parts) if parts.type.is_array else _set_call("UNPACK_ARRAYS", [parts], array_of(TEXT)))]
 
@@ -313,7 +307,7 @@ _HSTORE_PARTS = {"skeys": {"": "akeys"}, "svals": {"": "avals"}, "each": {"key":
 
 def _of_hstore(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     if len(arguments) != 1 or not (is_unknown(arguments[0]) or arguments[0].type.name is TypeName.HSTORE):
-        raise _no_such_function(name, arguments, position, "It takes an hstore.")
+        raise no_such_function(name, arguments, position, "It takes an hstore.")
     return [(column, _items(make_call(function, [arguments[0]], position))) for column, function in _HSTORE_PARTS[name].items()]
 
 
@@ -365,7 +359,7 @@ def _of_search(name: str, arguments: list[Scalar], position: int | None) -> Colu
     try:
         parts = unpacked_texts(make_call(function, arguments, position), len(columns))
     except UndefinedFunctionError:
-        raise _no_such_function(name, arguments, position) from None
+        raise no_such_function(name, arguments, position) from None
     return [(column, cast(part, type_, explicit=True)) for (column, type_), part in zip(columns.items(), parts)]
 
 

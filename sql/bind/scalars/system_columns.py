@@ -6,7 +6,7 @@
     tableoid    a constant                   for a partitioned table, the partition that the row's values lead to
 
 Invariants:
-- A column that a user has given one of these names comes first.
+- A user's column with one of these names hides the system column.
 - No stored definition has a system column.
 """
 
@@ -75,7 +75,7 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar
 
 
 def with_key_conditions(condition: Scalar) -> list[Scalar]:
-    """Return conjuncts that the same rows satisfy as a bound one, and that can find rows by their keys if it compares a ctid.
+    """Return equivalent conjuncts for a condition.  If it compares a ctid, they also constrain the primary key.
 
     ctid = $1                       ─▶   ctid = $1 AND a = KEY_PART($1, 0) AND b = KEY_PART($1, 1)
     ctid = ANY (ARRAY(SELECT …))    ─▶   ctid IN (SELECT …), of which the planner makes a join with an equality

@@ -1,4 +1,4 @@
-"""The modes in which a statement uses tables, as PostgreSQL would lock them.  They matter beside LOCK TABLE and schema changes."""
+"""The table lock modes that PostgreSQL would take for a statement.  They conflict with LOCK TABLE and with schema changes."""
 
 from collections.abc import Iterable, Iterator
 from typing import TypeAlias
@@ -43,7 +43,7 @@ _TABLES = ("TABLE", "VIEW", "MATERIALIZED VIEW")
 
 
 def table_modes(bound: BoundStatement, named: Iterable[TableDescriptor], names: Names) -> list[TableMode]:
-    """Return the tables of a statement with their modes.  named: all that its plan has looked up, which it reads at least."""
+    """Return the tables of a statement with their modes.  named: those that its plan has looked up, which get at least ACCESS SHARE."""
     if isinstance(bound, LockStatement):
         return []
     stronger = list(_stronger(bound, names))

@@ -29,9 +29,9 @@ ASSIGNMENTS_MAX = 1_024
 
 
 class CachedScalar(msgspec.Struct, frozen=True):
-    """The plan with which a statement was evaluated, and all that this depends on: the settings also stand for their session.
+    """The last plan of an expression, with its cache key.  settings: an identity token, which also identifies the session.
 
-    compute: None if it is no quick expression; values: returns the plan's parameters (`CachedPlan.values`).
+    compute: None if the expression has no fast path; values: returns the plan's parameters (`CachedPlan.values`).
     """
 
     settings: object
@@ -78,7 +78,7 @@ def nested_statement(parsed: ParsedStatement, is_variable: Callable[[VariableNam
 
 
 def for_variables(statement: NestedStatement) -> NestedStatement:
-    """Return a statement whose results keep types such as regclass, which clients get as text.  Use the given one no more."""
+    """Return a statement whose results keep types such as regclass, which clients get as text.  It changes the given one."""
     return NestedStatement(keeping_oids(statement.parsed), statement.variables)
 
 

@@ -2,14 +2,14 @@
 
     parse the exact text ▸ bind, with literals as parameters ─┬─ it needed more of a literal     note that in the form, and bind again
                                                               ├─ it failed                       plan the exact text
-                                                              └─ the plan; its key has what the form's plans have needed
+                                                              └─ the plan; its key has the literals that the form's plans depend on
 
 Invariants:
-- The pass that gives the plan sees no value of a literal that the key lacks: the tree has a unique stand-in for each.
-- What a form needs only grows.
+- The pass that gives the plan sees no value of a literal that the key lacks: the tree has a unique placeholder for each.
+- A form's dependence on its literals (`needs`) only grows.
 - Errors come from planning the exact text, and so have its positions.
 
-Not here: how the binder notes what it needs (`dsdb.sql.bind.literal_parameters`).
+Not here: how the binder records that dependence (`dsdb.sql.bind.literal_parameters`).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -44,9 +44,9 @@ PASSES_MAX = 6
 
 
 class SharedPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """What this module knows of a cached plan.
+    """The fields of a cached plan that sharing needs.
 
-    dependencies: the catalogue's answers that it relies on; steps, literals: its conversions, and what they give for one statement.
+    dependencies: the catalogue look-ups that it relies on; steps, literals: its conversions, and their results for one statement.
     """
 
     dependencies: RecordingCatalog
@@ -80,7 +80,7 @@ def make_shared_plan(statement: ParsedStatement, literals: Literals, plan: Plann
         return None, plan(exact(statement))
     except SqlError:
         made = plan(exact(statement))
-    # Only parameters make it fail.
+    # The statement fails only with parameters, so its form keeps all literals.
     literals.form.needs = bytes([VALUE] * len(literals.texts))
     return None, made
 

@@ -56,7 +56,7 @@ class TextCache:
         """By fingerprint.  One with fixed literals is also there by its fingerprint and those."""
 
     def get(self, text: str) -> tuple[ParsedStatement, ...] | None:
-        """Return the statements of a text, if that takes no parser."""
+        """Return the statements of a text from the cache; None if it must be parsed."""
         return self._texts.get(text) or self._by_fingerprint(text)
 
     def keep(self, text: str, parsed: ParsedText) -> tuple[ParsedStatement, ...]:

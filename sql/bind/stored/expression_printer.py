@@ -132,7 +132,7 @@ class ExpressionPrinter:
         raise NotImplementedError
 
     def text(self, node: exp.Expr) -> str:
-        """Print an expression where nothing around it can take its operands."""
+        """Print an expression in a place where precedence does not matter."""
         return self._printed(node).text
 
     def listed(self, nodes: Iterable[exp.Expr]) -> str:

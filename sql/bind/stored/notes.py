@@ -1,6 +1,6 @@
-"""What the binder decides about the literals and names of a tree that is going to be stored.
+"""Records how the binder resolves the literals and names of a tree that is going to be stored.
 
-The binder copies and rebuilds trees, so nodes are known by their positions.  It takes notes only inside `noting`.
+The binder copies and rebuilds trees, so positions identify the nodes.  It takes notes only inside `noting`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -33,7 +33,7 @@ class UsingPair(NamedTuple):
 
 
 class Annotation:
-    """What the binder has made of a node.  All copies of the node share it."""
+    """The type and the column that the binder has found for a parsed node.  All copies of the node share it."""
 
     def __init__(self, type_: SqlType) -> None:
         self.type = type_
@@ -46,7 +46,7 @@ class Annotation:
 
 
 ANNOTATION = Fact[Annotation]("annotation")
-"""The annotation of a node that is watched (`operand_types`)."""
+"""The annotation that `operand_types.annotate_types` has given to a node."""
 annotation_of = ANNOTATION.get
 
 

@@ -8,7 +8,7 @@ Texts that released versions stored have names.  A name without a schema stands 
 the table's schema, in `public`, or in any other schema, in this order.
 
 Invariants:
-- What a stored text means does not depend on the search_path of its reader.
+- The meaning of a stored text does not depend on the search_path of its reader.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -39,7 +39,7 @@ FindType: TypeAlias = Callable[[Sequence[str]], SqlType | None]
 
 
 def resolve_types(tree: exp.Expr, find_type: FindType) -> None:
-    """Put users' types in the place of their names or ids, and labels in the place of their numbers.
+    """Put users' types in place of their names or ids, and labels in place of their numbers.
 
     Raises UndefinedObjectError for an id or a number that the catalogue lacks.
     """
@@ -91,7 +91,7 @@ def used_types(tree: exp.Expr) -> list[EnumLabels]:
 
 
 def put_ids(tree: exp.Expr) -> None:
-    """Put ids in the place of the users' types of a resolved tree, and numbers in the place of their labels."""
+    """Put ids in place of the users' types of a resolved tree, and numbers in place of their labels."""
     for node, type_ in _resolved_types(tree):
         schema = TYPE_SCHEMA
         if type_.labels is not None and (literal := _literal_of(node)) is not None:
@@ -101,13 +101,13 @@ def put_ids(tree: exp.Expr) -> None:
 
 
 def put_type_names(tree: exp.Expr, names: Names) -> None:
-    """Put names in the place of the users' types of a resolved tree: with a schema, unless `names` finds the type without."""
+    """Put names in place of the users' types of a resolved tree: with a schema, unless `names` finds the type without."""
     for node, type_ in _resolved_types(tree):
         node.replace(_type_name(*names.type_parts(type_)))
 
 
 def put_collation_ids(tree: exp.Expr, names: Names) -> None:
-    """Put stored names in the place of the names of collations.  Raises UndefinedObjectError."""
+    """Put stored names in place of the names of collations.  Raises UndefinedObjectError."""
     for node in find_all(tree, exp.Collate):
         found = names.collation(parts := collation_parts(node.expression))
         node.set("expression", collation_node(parts[-1:] if found is None else stored_name(found)))
@@ -121,7 +121,7 @@ def put_collation_names(tree: exp.Expr, names: Names) -> None:
 
 
 def put_constant_names(tree: exp.Expr, names: Names) -> None:
-    """Put names in the place of the oids in constants of type regclass, regtype, regnamespace and regconfig."""
+    """Put names in place of the oids in constants of type regclass, regtype, regnamespace and regconfig."""
     for cast in find_all(tree, exp.Cast):
         if cast.this.is_string and is_digits(cast.this.name):
             parts = _parts_of_oid(descriptor_id(int(cast.this.name)), type_of_name(cast.to), names)

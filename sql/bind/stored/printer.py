@@ -44,6 +44,13 @@ def query_text(tree: exp.Expr, style: Style = Style.PLAIN, indent: int = 0) -> s
     return _with_breaks(printer.query(tree))
 
 
+def lock_words(lock: exp.Expr) -> str:
+    """Return the words of a parsed locking clause."""
+    if lock.args.get("update"):
+        return "FOR NO KEY UPDATE" if lock.args.get("key") else "FOR UPDATE"
+    return "FOR KEY SHARE" if lock.args.get("key") else "FOR SHARE"
+
+
 def _with_breaks(text: str) -> str:
     return re.sub(f" *{BREAK}", "\n", text) if BREAK in text else text
 
@@ -72,7 +79,7 @@ _WITHOUT_MEANING = frozenset({"quoted", "typed", "offset", "value_constructor", 
 
 
 def _shape(tree: exp.Expr) -> Iterator[object]:
-    """Yield all that decides the meaning of a tree, node by node."""
+    """Yield the significant parts of a tree, node by node."""
     printer, pending = _Printer(Style.POSTGRES), [tree]
     while pending:
         node = without_parentheses(pending.pop())
@@ -148,7 +155,7 @@ class _Printer(ExpressionPrinter):
         return f"({self._line(_NESTED_BLANKS)}{self.query(node)}{self._line(0)})"
 
     def _line(self, blanks: int | None) -> str:
-        """Return what precedes a clause.  blanks: its indentation; None for the first clause."""
+        """Return the white space before a clause.  blanks: its indentation; None for the first clause."""
         if self.style is Style.PLAIN:
             return "" if blanks is None else " "
         return " " if blanks is None else BREAK + " " * (self._margin + blanks)
@@ -207,12 +214,7 @@ class _Printer(ExpressionPrinter):
 
     def _lock(self, node: exp.Expr) -> str:
         tables = f" OF {', '.join(map(self._source, node.expressions))}" if node.expressions else ""
-        words = {(True, False): "UPDATE", (True, True): "NO KEY UPDATE", (False, False): "SHARE", (False, True): "KEY SHARE"}
-        return (
-            f"FOR {words[bool(node.args.get('update')), bool(node.args.get('key'))]}"
-            + tables
-            + {True: " NOWAIT", False: " SKIP LOCKED", None: ""}[node.args.get("wait")]
-        )
+        return lock_words(node) + tables + {True: " NOWAIT", False: " SKIP LOCKED", None: ""}[node.args.get("wait")]
 
     def _limits(self, node: exp.Expr) -> str:
         order, limit, offset = (node.args.get(name) for name in ("order", "limit", "offset"))

@@ -67,7 +67,7 @@ def body_statements(body: str, references: Sequence[ViewReference] | None) -> li
 
 
 def with_current_types(tree: exp.Expr, names: Names | None) -> exp.Expr:
-    """Return a statement of a standard body with types in the place of their ids; any other tree as it is."""
+    """Return a statement of a standard body with types in place of their ids; any other tree as it is."""
     if not HAS_IDS.is_on(tree):
         return tree
     tree = copy_of(tree)
@@ -82,7 +82,7 @@ def view_query(view: TableDescriptor, names: Names) -> exp.Expr:
 
 
 def policy_condition(table: TableDescriptor, policy: PolicyDescriptor, names: Names, *, of_new_rows: bool) -> exp.Expr:
-    """Return a condition of a policy, with the present names of the table's columns."""
+    """Return a condition of a policy, with the current names of the table's columns."""
     text, references = policy.condition(of_new_rows=of_new_rows), policy.condition_references(of_new_rows=of_new_rows)
     assert text is not None, policy.name
     tree = stored_tree(text, Use.POLICY, table, names, references)
@@ -94,7 +94,7 @@ def policy_condition(table: TableDescriptor, policy: PolicyDescriptor, names: Na
 
 
 def trigger_condition(table: TableDescriptor, trigger: TriggerDescriptor, names: Names) -> exp.Expr:
-    """Return WHEN of a trigger, with the present names of the table's columns."""
+    """Return WHEN of a trigger, with the current names of the table's columns."""
     assert trigger.condition is not None, trigger.name
     tree = stored_tree(trigger.condition, Use.TRIGGER, table, names)
     present = {name: table.column_by_id(column_id).name for column_id, name in trigger.condition_columns}

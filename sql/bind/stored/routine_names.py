@@ -20,13 +20,13 @@ from dsdb.sql.parse.trees import find_all
 
 
 def routine_id_of(call: exp.Expr) -> int | None:
-    """Return the id that a parsed call has in the place of its schema; None if it has none."""
+    """Return the id that a parsed call has in place of its schema; None if it has none."""
     parts = dotted_name(call)
     return int(parts[1]) if len(parts) == 3 and parts[0] == ROUTINE_SCHEMA and parts[1].isdecimal() else None
 
 
 def mark_stored_calls(tree: exp.Expr) -> None:
-    """Keep the calls of a stored tree from the search path."""
+    """Mark the calls of a stored tree, so that the search path does not resolve them."""
     for call in find_all(tree, exp.Anonymous):
         IS_BUILT_IN.put(call)
 
@@ -44,7 +44,7 @@ def put_operator_id(node: exp.Expr, operator: OperatorDescriptor) -> None:
 
 
 def put_routine_names(root: exp.Expr, names: Names) -> None:
-    """Give the calls below a root the present names of their functions: with a schema, unless `names` finds them without."""
+    """Give the calls below a root the current names of their functions: with a schema, unless `names` finds them without."""
     for call in list(find_all(root, exp.Anonymous)):
         number = routine_id_of(call)
         routine = None if number is None else names.catalog.routine_by_id(number)

@@ -1,4 +1,4 @@
-"""Binds what all writes have: the values of their actions, the checks of rows, RETURNING, and the `Modify`.
+"""Binds the parts that all writes share: the values of their actions, the checks of rows, RETURNING, and the `Modify`.
 
 Invariants:
 - Stored expressions are bound with the statement, so an invalid one fails before any row is written.
@@ -54,7 +54,7 @@ def policy_violation(table: TableDescriptor) -> Callable[[], SqlError]:
 
 
 class WriteBinder:
-    """Binds the parts of one INSERT, UPDATE, DELETE or MERGE.  node: the statement; table: its target; verb: as of `WrittenRelation`."""
+    """Binds the parts of one INSERT, UPDATE, DELETE or MERGE.  node: the statement; table: its target; verb: see `WrittenRelation`."""
 
     def __init__(self, state: QueryState, binder: TableBinder, node: exp.Expr, table: exp.Expr, verb: str) -> None:
         self.state = state
@@ -107,7 +107,7 @@ class WriteBinder:
         sequence = None if column.identity is None else self.state.catalog.sequence_by_id(column.identity.sequence_id)
         assert sequence is not None, column
         check_default(self.binder, column)
-        # Nobody sees the order of row ids, so each node takes many at once.
+        # The order of row ids is invisible, so each node caches a block of them.
         return SequenceDefault(position, msgspec.structs.replace(sequence, is_cache_asked=True) if column.hidden else sequence, rows)
 
     def insertion(self, given: dict[int, Scalar], numbered: Sequence[SequenceDefault] = ()) -> Action:
@@ -150,7 +150,7 @@ class WriteBinder:
         return msgspec.structs.replace(action, new_checks=tuple(of_policies), view_checks=tuple(of_views))
 
     def guarded(self, action: Action, commands: Sequence[str], row: str) -> Action:
-        """Make an action refuse the old rows that the policies for some commands hide.  row: what the error calls them."""
+        """Make an action refuse the old rows that the policies for some commands hide.  row: their name in the error."""
         message = f'{row} row violates row-level security policy (USING expression) for table "{self.table.name}"'
         policies = self.relation.policies(commands, of_new_rows=False)
         checks = [Check(self.add(policy), partial(InsufficientPrivilegeError, message)) for policy in policies]

@@ -53,7 +53,7 @@ class SequenceDefault(NamedTuple):
 
 
 class Action(msgspec.Struct, frozen=True, kw_only=True):
-    """What a write does with the rows of its source that satisfy a condition, and no earlier action's.
+    """The action for the source rows that satisfy its condition, and that no earlier action has taken.
 
     values: the scalar for the column at each of `positions`.  old_checks, new_checks: the policies for the old and the new row.
     view_checks: those of WITH CHECK OPTION, which follow the table's constraints.
@@ -87,7 +87,7 @@ class Conflict(NamedTuple):
 
 
 class Write(msgspec.Struct, frozen=True, kw_only=True):
-    """What a statement does to a table."""
+    """The changes of one statement to one table."""
 
     command: str
     target: WriteTarget
@@ -106,9 +106,9 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     conflict: Conflict | None = None
     triggers: BoundTriggers | None = None
     partitions: PartitionKeys | None = None
-    """Of a partitioned table: they lead each row to its leaf."""
+    """Of a partitioned table: they route each row to its leaf."""
     bounds: PartitionKeys | None = None
-    """Of a partition: they tell whether it admits a row."""
+    """Of a partition: they check its partition constraint."""
 
     @property
     def table(self) -> TableDescriptor:
@@ -135,6 +135,6 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def write_of(node: Modify) -> Write:
-    """Return all that a node's write does."""
+    """Return the `Write` of a node."""
     assert isinstance(node.write, Write), node
     return node.write

@@ -4,7 +4,7 @@
     MERGE INTO t USING u ON c WHEN …                              source: t JOIN u ON c, an outer join if a WHEN is about missing rows
 
 Invariants:
-- A statement that reads no column of the table needs no right to read it, and its SELECT policies do not hold.
+- A statement that reads no column of the table needs no right to read it, and its SELECT policies do not apply.
 """
 
 from collections.abc import Sequence

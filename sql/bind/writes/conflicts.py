@@ -100,9 +100,8 @@ def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | Scalar], li
         given = conjuncts_of(None if where is None else state.condition(where.this, scope, Clause.WHERE))
     relation.check_reads(column_names([*keys, *given]))
     ids = {name: write.table.columns[at].column_id for name, at in relation.source.positions.items()}
-    return {ids[key.name] if isinstance(key, ColumnRef) else key for key in map(relation.expanded, keys)}, list(
-        map(relation.expanded, given)
-    )
+    wanted: set[int | Scalar] = {ids[key.name] if isinstance(key, ColumnRef) else key for key in map(relation.expanded, keys)}
+    return wanted, list(map(relation.expanded, given))
 
 
 def _outline(key: int | Scalar) -> object:

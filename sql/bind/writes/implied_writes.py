@@ -1,4 +1,4 @@
-"""Binds the writes that no statement spells out: the INSERTs of COPY, the action of a foreign key, and a replicated change."""
+"""Binds implicit writes: the INSERTs of COPY, the action of a foreign key, and a replicated change."""
 
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

@@ -1,9 +1,9 @@
-"""Binds the write to one leaf that a write to a partitioned table implies, when the first row comes to that leaf.
+"""Binds the write to one leaf that a write to a partitioned table implies, when the first row is routed to it.
 
 The columns of the leaf have the engine names of the partitioned table's, so the statement's scalars serve its rows as they are.
 
 Invariants:
-- The leaf's constraints, indexes and row triggers hold.  Its rights, policies, defaults and statement triggers do not.
+- The leaf's constraints, indexes and row triggers apply.  Its rights, policies, defaults and statement triggers do not.
 """
 
 import msgspec

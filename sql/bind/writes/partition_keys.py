@@ -1,4 +1,4 @@
-"""The partition keys that concern a write, compiled over the rows of its table: those below it, and those above it."""
+"""Compiles the partition keys of a written table: its own to route rows, and its ancestors' to check its partition constraint."""
 
 from dsdb.sql.bind.writes.target_table import SHOWN_CHARS_MAX, CompiledExpression, TableBinder, WriteTarget
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -14,7 +14,7 @@ from dsdb.sql.types.text_format import format_text
 
 
 class PartitionKeys:
-    """The operands of a tree over the rows of one of its members."""
+    """The partition keys of a tree, compiled over the rows of one of its tables."""
 
     def __init__(self, tree: PartitionTree, target: WriteTarget, binder: TableBinder) -> None:
         self.tree, self._table = tree, target.table
@@ -43,12 +43,12 @@ class PartitionKeys:
         return self.tree.key_of((*self.values(row, ()), *[row[at] for at in self.tree.key_positions]))
 
     def admits(self, row: Row) -> bool:
-        """Tell whether a row lies within the bounds of the table, if the tree is the path to that."""
+        """Tell whether a row lies within the bounds of the table, if the tree is the path from the root to it."""
         return self.tree.descend(self.values(row, ()), self._table.table_id).table_id == self._table.table_id
 
 
 def bind_partitions(target: WriteTarget, binder: TableBinder) -> PartitionKeys | None:
-    """Bind the keys that lead a row of a partitioned table to its leaf; None for another table."""
+    """Bind the keys that route a row of a partitioned table to its leaf; None for another table."""
     tree = partition_tree(target.table, binder.catalog)
     if tree is None:
         return None

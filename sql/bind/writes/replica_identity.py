@@ -40,6 +40,6 @@ def check_replica_identity(table: TableDescriptor, commands: Iterable[str], cata
 
 
 def _filtered_by(listed: ListedTable, table: TableDescriptor) -> set[str]:
-    """Return the present names of the columns in a row filter."""
+    """Return the current names of the columns in a row filter."""
     names = () if listed.condition is None else [column.name for column in own_columns(parse_expression(listed.condition))]
     return {table.column_by_id(number).name for number, name in listed.reference.columns if name in names}

@@ -1,7 +1,7 @@
 """Finds the triggers that a write fires, and binds their functions and conditions.
 
 Invariants:
-- A write has only the triggers for its commands, its assigned columns and the session's replication role.  So one without any runs as on
+- A write has only the triggers for its commands, its assigned columns and the session's replication role.  Without any it runs as on
   a table that has none.
 """
 

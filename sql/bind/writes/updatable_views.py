@@ -1,4 +1,4 @@
-"""Tells whether rows can be written through a view: each of its rows must be one row of a table."""
+"""Tells whether a view is automatically updatable: each of its rows must be one row of a table."""
 
 from sqlglot import exp
 
@@ -26,13 +26,13 @@ _CLAUSES = {
 
 
 def why_read_only(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
-    """Return the reason why a view with a stored query takes no writes; None if it passes them to the relation below it."""
+    """Return the reason why a view with a stored query is not updatable; None if it passes writes to its base relation."""
     reason = _reason(query, catalog)
     return None if reason is None else f"Views {reason} are not automatically updatable."
 
 
 def check_options(view: TableDescriptor, catalog: CatalogSnapshot) -> None:
-    """Check that a view WITH CHECK OPTION takes writes.  Raises FeatureNotSupportedError."""
+    """Check that a view WITH CHECK OPTION is updatable.  Raises FeatureNotSupportedError."""
     reason = check_option_of(view.parameters) and why_read_only(_query_of(view), catalog)
     if reason:
         raise FeatureNotSupportedError("WITH CHECK OPTION is supported only on automatically updatable views", hint=reason)

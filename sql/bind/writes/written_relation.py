@@ -1,9 +1,9 @@
-"""The table or view that a statement writes: its columns for the statement's names, and the rights and policies that concern it.
+"""The table or view that a statement writes: its columns for the statement's names, and its rights and policies.
 
     UPDATE v SET x = 1 WHERE y > 0      v: SELECT a AS x, a + b AS y FROM t WHERE c      ─▶      UPDATE t SET a = 1 WHERE c AND a + b > 0
 
 A column of a view that is a column of its table has that column's engine name.  The others are replaced by their expressions.  A view
-with an INSTEAD OF trigger for the command is not looked through: it stands in the place of the table.
+with an INSTEAD OF trigger for the command is not expanded: it takes the place of the table.
 
 Invariants:
 - The user needs the rights on the relation that the statement names.  A view's owner needs them on the relation below it, and the owner's
@@ -45,7 +45,7 @@ from dsdb.sql.types.sql_type import TEXT, UNKNOWN
 
 
 class _Layer(NamedTuple):
-    """The table, or a view above it.  access: of whoever names it.  condition: a view's WHERE."""
+    """The table, or a view above it.  access: the rights of the role that references it.  condition: a view's WHERE."""
 
     table: TableDescriptor
     access: Access | None
@@ -212,7 +212,7 @@ class WrittenRelation:
             )
 
     def restrict(self, commands: Sequence[str]) -> list[Scalar]:
-        """Hide the rows that the policies for some commands, or security barriers, hide.  Return the conditions of the other views."""
+        """Apply the policies for some commands, and the conditions of security barriers.  Return the conditions of the other views."""
         if self.table.is_view:
             return [part for layer in self._layers for part in conjuncts_of(layer.condition)]
         policy, conditions = self._state.row_policy(self.source, commands), list[Scalar]()

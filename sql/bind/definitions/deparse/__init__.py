@@ -1,1 +1,1 @@
-"""Shows definitions as SQL, for dumps and clients.  Start with `display`."""
+"""Deparses stored definitions to SQL, for dumps and clients, as PostgreSQL's ruleutils does.  Start with `display`."""

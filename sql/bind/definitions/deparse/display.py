@@ -1,4 +1,4 @@
-"""Shows stored expressions and queries as SQL with the present names of all objects.
+"""Shows stored expressions and queries as SQL with the current names of all objects.
 
 Invariants:
 - A shown text defines an equal expression or query, in a session with the search_path that it was shown for.
@@ -200,7 +200,7 @@ class Display(NamedTuple):
     def _named(self, tree: exp.Expr, bind: _Bind | None, assigned: SqlType | None = None, outer: str = "") -> exp.Expr:
         """Prepare a tree for the printer.
 
-        bind: None if the tree is watched already; assigned: the type that gets its value; outer: the table that its sub-queries see.
+        bind: None if the tree is annotated already; assigned: the type that gets its value; outer: the table that its sub-queries see.
         """
         if bind is not None:
             self._annotate(tree, bind)
@@ -229,7 +229,7 @@ class Display(NamedTuple):
 
 
 def _put_operator_names(root: exp.Expr, names: Names) -> None:
-    """Give users' operators their schemas in the place of their ids, unless `names` finds them without."""
+    """Give users' operators their schemas in place of their ids, unless `names` finds them without."""
     for node in find_all(root, UserOperator):
         if isinstance(operator := names.catalog.member(node.operator_id), OperatorDescriptor):
             node.set("schema", None if is_visible(operator, names) else quoted_name(names.schema_of(operator)))
@@ -300,7 +300,7 @@ def _cast_json_paths(tree: exp.Expr) -> None:
 
 
 def _with_argument_names(tree: exp.Expr, routine: RoutineDescriptor) -> exp.Expr:
-    """Put the names of a routine's arguments in the place of `$1` and its like; with the routine's name if there are columns too."""
+    """Put the names of a routine's arguments in place of positional parameters; with the routine's name if there are columns too."""
     items = [each.alias_or_name for each in find_all(tree, exp.Table, exp.TableAlias)]
     for node in [] if routine.name in items else list(find_all(tree, exp.Parameter)):
         name = routine.inputs[int(node.name) - 1].name

@@ -25,6 +25,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, column_types, is_query, quantified
 from dsdb.sql.bind.facts import OF_EXTENSION
+from dsdb.sql.bind.scalars.conditions import row_of
 from dsdb.sql.bind.stored.expression_printer import are_typed_alike
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, UsingPair, annotation_of
 from dsdb.sql.bind.type_names import type_node
@@ -45,7 +46,7 @@ _ROWS_OF_QUERY = "compared rows"
 
 
 def mark_extension_members(root: exp.Expr) -> None:
-    """Give each operator and call of a watched tree the extension that has it for the types of its operands."""
+    """Give each operator and call of an annotated tree the extension that has it for the types of its operands."""
     for node in walk(root):
         if isinstance(node, exp.Anonymous):
             OF_EXTENSION.set(node, _extension_of_call(node))
@@ -95,7 +96,7 @@ def _are_citext(types: Sequence[SqlType]) -> bool:
 
 
 def write_out_operators(root: exp.Expr, names: Names) -> None:
-    """Replace each form below a watched root whose operators need a schema, but cannot have one."""
+    """Replace each form below an annotated root whose operators need a schema, but cannot have one."""
 
     def needs_schema(tree: exp.Expr) -> bool:
         nodes = walk(tree, prune=lambda node: annotation_of(node) is not None)
@@ -216,8 +217,7 @@ def _differs(left: exp.Expr, right: exp.Expr) -> exp.Expr:
 
 def _fields(node: exp.Expr) -> list[exp.Expr]:
     """Return the fields of a row constructor; none for other nodes."""
-    node = without_parentheses(node)
-    return node.expressions if isinstance(node, exp.Tuple) or (isinstance(node, exp.Anonymous) and node.name == "row") else []
+    return row_of(without_parentheses(node)) or []
 
 
 def _pairs(left: exp.Expr, right: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]]:

@@ -59,7 +59,7 @@ _BARE_CONSTANTS = {INT: re.compile("[0-9]+"), NUMERIC: re.compile(r"[0-9]+\.[0-9
 
 
 def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = None) -> None:
-    """Change the casts below a root that was watched (`operand_types`).  assigned: the type that gets its value; TEXT for a view."""
+    """Change the casts below an annotated root (`operand_types`).  assigned: the type that gets its value; TEXT for a view."""
     for node in reversed(list(walk(root))):
         match node:
             case exp.Cast():
@@ -146,7 +146,7 @@ def _simplify_cast(cast: exp.Cast) -> None:
 
 
 def _without_text_type(node: exp.Expr) -> exp.Expr:
-    """Take the type from a literal that the binder has read as a text on its way to another type."""
+    """Remove the intermediate cast to text from a literal that is converted to another type."""
     return node.replace(node.this) if isinstance(node, exp.Cast) and node.this.is_string and _type(node) in (TEXT, VARBIT) else node
 
 

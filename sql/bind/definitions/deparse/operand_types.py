@@ -1,4 +1,4 @@
-"""Lets the binder say which types the parts of a stored tree have.  The tree's text alone does not tell them.
+"""Annotates the nodes of a stored tree with their types, which only the binder can determine.
 
     `annotate_types` a tree ─▶ the binder binds a copy, and fills the shared `Annotation` of each node ─▶ `annotated_type`
 
@@ -19,7 +19,7 @@ from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 
 def annotate_types(tree: exp.Expr, bind: Callable[[exp.Expr], object], parameters: Sequence[SqlType] = ()) -> None:
-    """Find the types of a tree's nodes.  bind: binds a copy in its context; parameters: the types of `$1` and its like."""
+    """Find the types of a tree's nodes.  bind: binds a copy in its context; parameters: the types of positional parameters."""
     for node in walk(tree):
         ANNOTATION.set(node, Annotation(parameters[int(node.name) - 1].evaluated if isinstance(node, exp.Parameter) else UNKNOWN))
     # With notes, the binder leaves calls as they are, and plans no locks.
@@ -48,7 +48,7 @@ def quantified(node: exp.Expr) -> exp.Expr | None:
 
 
 def column_types(query: exp.Expr) -> list[SqlType]:
-    """Return the types of a query's columns.  Where its branches differ, the built-in type counts, as `text` does beside `citext`."""
+    """Return the types of a query's columns.  Where its branches differ, the built-in type wins, as `text` does beside `citext`."""
     if isinstance(query, exp.Subquery | exp.Paren):
         return column_types(query.this)
     if isinstance(query, exp.SetOperation):

@@ -54,7 +54,7 @@ def branches_of(query: exp.Expr) -> Iterator[exp.Expr]:
 
 
 def put_sort_keys(root: exp.Expr) -> None:
-    """Put expressions in the place of the positions and names of outputs in GROUP BY and ORDER BY; positions after a set operation."""
+    """Put expressions in place of the positions and names of outputs in GROUP BY and ORDER BY; positions after a set operation."""
     for query in reversed(list(find_all(root, exp.Select, exp.SetOperation))):
         outputs, args = next(branches_of(query)).expressions, query.args
         keys = [each.this for each in args["order"].expressions] if args.get("order") else []
@@ -85,7 +85,7 @@ def _can_repeat(value: exp.Expr) -> bool:
 
 
 def put_item_names(root: exp.Expr, outer: Set[str]) -> None:
-    """Give each item of FROM a name that no outer one has, and write out what the items imply.  outer: names from outside the tree."""
+    """Give the items of FROM unique names, and spell out NATURAL joins and implied columns.  outer: names from outside the tree."""
     if find(root, exp.Select) is None or any(isinstance(node, (*WRITES, exp.Lock)) for node in walk(root)):
         return
     for join in find_all(root, exp.Join):

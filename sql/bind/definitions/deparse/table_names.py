@@ -26,7 +26,7 @@ from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 
 
 class TableRenamer:
-    """Gives the tables of a stored tree, and their columns, their present names."""
+    """Gives the tables of a stored tree, and their columns, their current names."""
 
     def __init__(self, tree: exp.Expr, names: Names) -> None:
         self._tree = tree

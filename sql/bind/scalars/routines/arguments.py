@@ -76,7 +76,7 @@ def call_in(node: exp.Expr) -> exp.Expr | None:
 
 
 class AggregateParts(NamedTuple):
-    """What stands between the parentheses of a call.  order: the elements of its ORDER BY."""
+    """The contents of the parentheses of a call.  order: the elements of its ORDER BY."""
 
     arguments: list[exp.Expr]
     order: list[exp.Expr]
@@ -143,7 +143,7 @@ class AlreadyBound(exp.Expression, exp.Func):
 
 
 def as_parsed(bound: Scalar) -> exp.Expr:
-    """Return a parsed node that is bound as a given value."""
+    """Wrap a bound value as a leaf of a parse tree."""
     return AlreadyBound(this=bound)
 
 

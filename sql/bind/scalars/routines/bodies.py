@@ -1,4 +1,4 @@
-"""What the body of a routine in SQL means: which names are its arguments, and how the columns of its last statement become its result.
+"""Resolves the argument names in the body of a routine in SQL, and maps the columns of its last statement to its result.
 
 f(a int, r pair)      $1, a, f.a        r.x, f.r.x: a field        r.*: all fields
 """
@@ -16,7 +16,7 @@ from dsdb.sql.types.sql_type import VOID, SqlType
 
 
 class InputName(NamedTuple):
-    """What a name in a body stands for.  place: among the inputs; field: the place of one of its fields, or None for its whole value."""
+    """The input that a name refers to.  place: among the inputs; field: the place of one of its fields, or None for its whole value."""
 
     place: int
     field: int | None

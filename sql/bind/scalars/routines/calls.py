@@ -155,7 +155,7 @@ def _note_call(written: ParsedCall, routine: RoutineDescriptor, context: BindCon
     notes, access = current_notes(), context.access
     if access is not None and len(written.parts) > 1 and not _skips_search_path(written.node):
         access.check_schema(routine)
-    # As in PostgreSQL, the users of a definition need the right, and not its author.
+    # As in PostgreSQL, the users of a definition need EXECUTE, and not its author.
     if access is not None and notes is None:
         access.check_reached(routine, Right.EXECUTE)
     if routine.result == TRIGGER:
@@ -174,7 +174,7 @@ def resolved_by_position(routine: RoutineDescriptor, bound: Sequence[Scalar], bi
 
 
 def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[Scalar], binder: Binder) -> ResolvedCall:
-    """Add the defaults, decide the polymorphic types, and convert the arguments."""
+    """Add the defaults, resolve the polymorphic types, and convert the arguments."""
     wanted = parameters(routine)
     omitted = [at for at in range(len(wanted)) if at not in chosen.places]
     values = [*bound, *[_default(wanted[at].default, binder) for at in omitted]]
@@ -207,7 +207,7 @@ def _with_collation(resolved: ResolvedCall) -> ResolvedCall:
 
 
 def as_argument(value: Scalar, type_: SqlType) -> Scalar:
-    """Convert a bound value to the type that a call has decided for it."""
+    """Convert a bound argument to its actual type."""
     assert not is_polymorphic(type_), type_
     return value if type_ == RECORD and value.type.is_row else coerce(value, type_, CastContext.ASSIGNMENT)
 

@@ -1,4 +1,4 @@
-"""Decides how the call of a user's function runs, and binds a simple body in SQL in the place of its call, so that the engine can run it.
+"""Decides how the call of a user's function runs, and binds a simple body in SQL in place of its call, so that the engine can run it.
 
     gross(price)  AS 'SELECT $1 * 1.19'                              ─▶  price * 1.19
     the same, STRICT, AS 'SELECT coalesce($1, 0)'                    ─▶  CASE WHEN price IS NULL THEN NULL ELSE coalesce(price, 0) END
@@ -105,7 +105,7 @@ def _check_owner_may_call(routine: RoutineDescriptor, called: Sequence[RoutineDe
 
 
 def _varies_by_row(arguments: Sequence[Scalar], binder: Binder) -> bool:
-    """Tell whether a call is worth making for many rows at once.  Others are made once, as those of all stable functions are."""
+    """Tell whether a call is worth vectorising.  Other calls run once, like those of any stable function."""
     nodes = [node for argument in arguments for node in nodes_in(argument)]
     return binder.context.clause not in ("LIMIT", "OFFSET") and any(isinstance(node, ColumnRef) or is_volatile(node) for node in nodes)
 
@@ -135,7 +135,7 @@ def _only_query(body: str, references: tuple[ViewReference, ...] | None) -> exp.
 
 @contextmanager
 def inlining(routine: RoutineDescriptor) -> Iterator[None]:
-    """Count a body while it is bound."""
+    """Track the depth and number of inlined calls while a body is bound."""
     around = _inlined.get() or _Inlined()
     token = _inlined.set(around)
     around.ids.append(routine.routine_id)
@@ -172,7 +172,7 @@ def with_arguments(body: exp.Expr, resolved: ResolvedCall) -> tuple[exp.Expr, li
 
 
 def of_type(value: Scalar, type_: SqlType) -> Scalar:
-    """Give a converted value the name of its type too.  A DECIMAL keeps its precision, which lets the engine compute with it."""
+    """Cast a coerced value to exactly the named type.  A DECIMAL keeps its precision, which lets the engine compute with it."""
     return value if value.type.name is type_.name else cast(value, type_, explicit=False)
 
 
@@ -191,7 +191,7 @@ def _bound_expression(body: exp.Expr, resolved: ResolvedCall, binder: Binder) ->
     if context.is_fixed and context.names is not None:
         context.names = fixed_names(called.routine, context.names.catalog)
         context.find_type = context.names.type
-    # IMMUTABLE is its author's word that the time zone does not matter.
+    # IMMUTABLE promises that the time zone does not matter.
     with in_formats(DEFAULT_FORMATS) if context.is_fixed and called.routine.volatility == "i" else nullcontext():
         value = Binder(_NoColumns(), context, binder.bind_user_operator).bind(tree)
     value = coerce(value, TEXT) if is_unknown(value) else value
@@ -215,7 +215,7 @@ def _count_volatile(values: Sequence[Scalar]) -> int:
 
 
 def _may_copy(argument: Scalar, uses: int) -> bool:
-    """Tell whether a bound argument can stand so often in a body."""
+    """Tell whether a bound argument may be evaluated `uses` times in place of once."""
     nodes = nodes_in(argument)
     if uses == 1:
         return True

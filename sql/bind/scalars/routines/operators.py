@@ -40,7 +40,7 @@ from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.types.sql_type import BOOL, UNKNOWN, SqlType, array_of
 
 LISTED_ITEMS_MAX = 100
-"""ANY and ALL of a longer array are reduced, even if it is written out."""
+"""ANY and ALL of a longer array become a reduction, even if its items are known."""
 
 
 def bind_user_operator(node: exp.Expr, binder: Binder) -> Scalar | None:
@@ -149,5 +149,5 @@ def _applied(operator: OperatorDescriptor, operands: Sequence[Scalar], binder: B
     if operator.function is None:
         raise UndefinedFunctionError(f"operator is only a shell: {operation_text(operator.name, operator.operands)}")
     arguments = list(map(as_argument, operands, _operand_types(operator, list(map(type_of, operands)))))
-    # As in PostgreSQL, the users of a definition need the right, and not its author.
+    # As in PostgreSQL, the users of a definition need EXECUTE, and not its author.
     return bind_reference(operator.function, arguments, binder, binder.context.access if current_notes() is None else None)

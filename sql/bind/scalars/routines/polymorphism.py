@@ -1,4 +1,4 @@
-"""Decides what the polymorphic types of a signature stand for in one call.
+"""Resolves the polymorphic types of a signature to the actual types of one call.
 
     f(anyarray, anyelement)              all items and values have one type, without a cast
     f(anycompatible, anycompatible)      the values are cast to their common type
@@ -33,7 +33,7 @@ _COUNTERPARTS = (
 
 
 def is_polymorphic(type_: SqlType) -> bool:
-    """Tell whether each call decides a type."""
+    """Tell whether a type is a polymorphic pseudo-type."""
     return type_.name in _SIMPLE or type_.name in _COMPATIBLE
 
 
@@ -52,13 +52,9 @@ def in_family_of(member: SqlType, type_: SqlType) -> SqlType:
 
 def example_of(type_: SqlType) -> SqlType:
     """Return a type that may stand for a polymorphic one while a body is checked; any other type as it is."""
-    return (
-        ActualTypes(INT, INT, RANGE_FAMILIES[0], RANGE_FAMILIES[0]).actual(type_)
-        if type_.name in _RANGES | _ARRAYS
-        else INT
-        if is_polymorphic(type_)
-        else type_
-    )
+    if type_.name in _RANGES | _ARRAYS:
+        return ActualTypes(INT, INT, RANGE_FAMILIES[0], RANGE_FAMILIES[0]).actual(type_)
+    return INT if is_polymorphic(type_) else type_
 
 
 def identity(type_: SqlType) -> tuple[object, ...]:
@@ -76,7 +72,7 @@ class ActualTypes(NamedTuple):
     compatible_ranges: RangeFamily | None = None
 
     def actual(self, declared: SqlType) -> SqlType:
-        """Return the type that a declared one stands for.  Raises DatatypeMismatchError, UndefinedObjectError."""
+        """Return the actual type for a declared one.  Raises DatatypeMismatchError, UndefinedObjectError."""
         if declared.fields is not None and not declared.fields.type_id:
             return SqlType(
                 TypeName.RECORD, fields=type(declared.fields)(declared.fields.names, tuple(map(self.actual, declared.fields.types)))
@@ -101,7 +97,7 @@ class ActualTypes(NamedTuple):
 
 
 def actual_types(declared: Sequence[SqlType], given: Sequence[SqlType]) -> ActualTypes | None:
-    """Return what the polymorphic ones of some types stand for; None if the given types do not agree with them."""
+    """Resolve the polymorphic types of a signature; None if the given types are inconsistent with it."""
     simple, compatible = list[SqlType](), list[SqlType]()
     ranges: dict[bool, RangeFamily] = {}
     for wanted, type_ in zip(declared, given):

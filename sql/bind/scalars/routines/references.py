@@ -81,7 +81,7 @@ def _overloads(name: str) -> Sequence[Overload]:
 
 
 def is_passed_as(given: SqlType, declared: SqlType) -> bool:
-    """Tell whether the values of a type are also values of another."""
+    """Tell whether a type is binary-coercible to a declared one."""
     if declared.domain is not None:
         return given.domain is not None and given.domain.type_id == declared.domain.type_id
     return identity(given) == identity(declared) or (given.base.plain, declared) == (VARCHAR, TEXT) or (given.is_row and declared == RECORD)
@@ -112,7 +112,7 @@ def referenced_routine(reference: FunctionReference, names: Names | None) -> Rou
 
 
 def is_strict(reference: FunctionReference, names: Names | None) -> bool:
-    """Tell whether a function is strict at present."""
+    """Tell whether a function is strict in this version of the catalogue."""
     if (routine := referenced_routine(reference, names)) is not None:
         return routine.is_strict
     return all(each.strict for each in _overloads(reference.built_in_name) if each.key == reference.built_in)

@@ -66,7 +66,7 @@ _PREFIX_NAMES = {"-": "neg", "+": "pos", "@": "abs", "|/": "sqrt", "||/": "cbrt"
 
 
 class Candidate(NamedTuple):
-    """A way to read a call.
+    """A function that may match a call.
 
     routine: None for a built-in function.  types, places: for each given argument, its type and its index among `parameters`.
     is_expanded: the last arguments are the items of a VARIADIC one.  rank: the place of its schema in the search path.
@@ -82,7 +82,7 @@ class Candidate(NamedTuple):
 
 
 def parameters(routine: RoutineDescriptor) -> tuple[RoutineArgument, ...]:
-    """Return the arguments that a call writes.  Those of a procedure include its outputs."""
+    """Return the arguments that a call lists.  Those of a procedure include its outputs."""
     return routine.arguments if routine.is_procedure else routine.inputs
 
 
@@ -91,7 +91,7 @@ def choose_candidate(
 ) -> Candidate:
     """Choose the routine for some types.  kind: its word in messages.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
     found = [each._replace(rank=_rank(routine, names)) for routine in routines if (each := _candidate(routine, call)) is not None]
-    # Programs had to define these functions themselves, and theirs may differ.
+    # Released versions lacked these built-in functions, so a user's function of the name wins.
     if has_built_in and not (call.parts[-1] in NEWER_FUNCTIONS and any(accepts(each.types, given) for each in found)):
         rank = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1
         rank = len(names.path) if call.parts[-1] in EXTENSION_OF_FUNCTION or call.parts[-2:-1] not in ((), (PG_CATALOG,)) else rank
