@@ -172,7 +172,7 @@ class RowReader:
         """Split plain records.  Raises ArrowInvalid for a row of another width, and if an escape gives a NUL or no UTF-8."""
         form, names = self._format, self._schema.names
         if not names:
-            return pa.record_batch({"": pa.nulls(len(text.splitlines()))}).select([])
+            return pa.record_batch({"": pa.nulls(len(list(self._dialect.records(text))))}).select([])
         columns = list(self._dialect.columns(text, names, names, form.null).values())
         for at, (is_forced, is_kept) in enumerate(self._forced):
             values = columns[at].fill_null(form.null.encode()) if is_kept else columns[at]
