@@ -99,7 +99,7 @@ class Dialect(msgspec.Struct, frozen=True):
         if self.escape and (self.escape in data or (self.is_postgres and self.quote * 2 in data)):
             return None
         # Each quote must begin or end a field, or be doubled.
-        text, beside = np.frombuffer(b"\n" + data[:end] + b"\n", np.uint8), np.zeros(256, bool)
+        text, beside = np.frombuffer(b"".join([b"\n", memoryview(data)[:end], b"\n"]), np.uint8), np.zeros(256, bool)
         beside[list(self.delimiter + self.quote + b"\r\n")] = True
         quotes = np.flatnonzero(text[1:-1] == self.quote[0])
         if not (beside[text[quotes[0::2]]].all() and beside[text[2:][quotes[1::2]]].all()):
