@@ -47,6 +47,8 @@ IMPORTS = ("dsdb.cli.start", "dsdb.cli.shell.command", "dsdb.cli.import_export",
 """Modules that nodes and commands import, directly or through others."""
 OPTIONS = {"stdin", "stdout", "stderr", "text", "env", "cwd", "process_group", "pass_fds"}
 """Supported options of `subprocess.Popen`.  With any other, a command starts as usual."""
+PASS_GROWTH = 5.0
+"""Growth of the heap from which a forked `dsdb start` searches dead cycles.  Nodes with a launcher of the tests keep the default."""
 REQUEST_BYTES_MAX = 100_000
 FILES_MAX = 8
 """Open files that a new process gets, with its standard streams."""
@@ -190,6 +192,13 @@ def _renumber(files: list[int], numbers: list[int]) -> None:
         os.close(copy)
 
 
+def _postpone_passes() -> None:
+    """Spare a short-lived node the search for dead cycles while its caches fill, which would take a quarter of its time."""
+    from dsdb.env import garbage_collector
+
+    garbage_collector.GROWTH = garbage_collector.LIVE_GROWTH = PASS_GROWTH
+
+
 def main() -> None:
     for name in IMPORTS:
         importlib.import_module(name)
@@ -205,6 +214,8 @@ def main() -> None:
         else:
             asking.close()
             arguments, directory, environment = _wait_for_request(asked)
+    if arguments[0] == "-m" and arguments[1].startswith("dsdb."):
+        _postpone_passes()
     os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)
