@@ -117,6 +117,7 @@ def test_an_interrupted_backup_is_none_until_it_was_continued(connection: Connec
         assert rows(part, "SELECT feels, count(*) FROM parent GROUP BY feels") == [("ok", 3000)]
 
 
+@pytest.mark.long
 def test_any_moment_between_incremental_backups_is_restored(connection: Connection, tmp_path: Path) -> None:
     """Also with rows that were loaded in blocks or rewritten by ALTER TABLE, and from before a DROP."""
     connection.execute("CREATE DATABASE kept")

@@ -123,6 +123,7 @@ def test_schemas_that_sql_cannot_make_again_are_restored_as_they_are(node: Conne
                 copy.execute("DELETE FROM owners")
 
 
+@pytest.mark.long
 def test_a_dump_orders_and_qualifies_its_statements_so_that_they_load(node: Connection, tmp_path: Path) -> None:
     with entered(node, "dumped", is_new=True) as source, entered(node, "loaded", is_new=True) as copy:
         source.execute(f"SET check_immutability = off; SET app.x = 1; {SCHEMA}".replace("clerk", "porter"))

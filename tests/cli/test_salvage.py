@@ -75,6 +75,7 @@ def test_the_rows_beside_a_bad_checksum_are_served_and_saved(store: Path) -> Non
     assert kept == [*range(1, first + 1), *range(last, ROWS + 1)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_applied", [True, False])
 def test_a_damaged_raft_log_needs_consent_only_for_entries_that_are_not_applied(store: Path, is_applied: bool) -> None:
     with closing(RocksEngine.open(store / "db", create=False)) as engine:

@@ -261,6 +261,7 @@ def test_a_shortened_view_has_both_ends(monkeypatch: pytest.MonkeyPatch) -> None
     assert lines[-3:] == [" 99 | … | end", "(100 rows, 70 of them and 7 columns not shown)", ""]
 
 
+@pytest.mark.long
 def test_the_shell_reads_a_pipe_and_a_file(node: Node, tmp_path: Path) -> None:
     script = tmp_path / "script.sql"
     script.write_text("-- a comment\n\\x\nrows\n2;\n\\timing\nsleep 0;\n")

@@ -222,6 +222,7 @@ def test_jdbc(port: int) -> None:
     ]
 
 
+@pytest.mark.long
 def test_postgres_fdw(port: int) -> None:
     """Another PostgreSQL reads tables, by a cursor."""
     with dsdb.connect(f"dsdb://root@127.0.0.1:{port}/defaultdb", autocommit=True) as connection:

@@ -203,6 +203,7 @@ def test_domain_validation_beside_a_writer(clients: tuple[Connection, psycopg.Co
     assert caught.value.sqlstate in ("40001", "23514")
 
 
+@pytest.mark.long
 def test_times_and_wide_decimals(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:
     own, other = clients
     own.execute("CREATE TABLE t (n numeric(60, 8) PRIMARY KEY, huge numeric(78), at timetz(1), span interval hour to minute)")

@@ -29,6 +29,7 @@ def test_the_engine_agrees_with_the_evaluator(comparison: Comparison) -> None:
     comparison.check()
 
 
+@pytest.mark.long
 def test_errors_over_rows_agree(comparison: Comparison) -> None:
     comparison.over_rows(random.Random(SEED).sample(comparison.cases, 40), errors_each=1)
     comparison.check()

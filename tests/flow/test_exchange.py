@@ -25,6 +25,7 @@ VALUES = {
 }
 
 
+@pytest.mark.long
 @given(st.data(), st.sampled_from(list(VALUES)), st.sampled_from(list(VALUES)), st.integers(1, 5))
 def test_equal_values_share_a_partition_and_no_row_is_lost(data: st.DataObject, one: pa.DataType, other: pa.DataType, parts: int) -> None:
     where: dict[object, int] = {}

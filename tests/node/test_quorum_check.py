@@ -26,6 +26,7 @@ async def defaults_at(host: Host, client: Client) -> tuple[str, str]:
     return session.state.settings["isolation_mode"], session.state.settings["lock_timeout"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("client", [OPERATOR, APPLICATION], ids=["operator", "application"])
 def test_the_first_session_after_a_restart_has_the_stored_defaults(client: Client) -> None:
     async def body(hosts: Hosts) -> None:

@@ -2,6 +2,7 @@
 
 import struct
 
+import pytest
 import trio
 
 from dsdb.env import Address
@@ -76,6 +77,7 @@ def test_a_restarted_node_does_not_reuse_the_process_id_of_a_lock_holder() -> No
     simulate(body)
 
 
+@pytest.mark.long
 def test_sessions_do_not_take_turns_to_wait_for_a_lost_quorum() -> None:
     async def body(hosts: Hosts) -> None:
         first = await hosts.start(Host("a", Address("10.0.0.1", 7432)))

@@ -63,6 +63,7 @@ def test_only_statements_of_the_own_process_bring_python(tmp_path: Path) -> None
             assert last_value(clone, f"{PLAIN}; SELECT renamed(plain(0))") == 2
 
 
+@pytest.mark.long
 def test_functions_that_came_another_way_run_only_when_created_again(tmp_path: Path) -> None:
     with dsdb.connect(autocommit=True) as source:
         source.execute(f"{TABLE}; {PLAIN}; {ARRAYS}")

@@ -62,6 +62,7 @@ async def test_a_consumer_continues_after_any_change(scene: Scene) -> None:
     assert parts.changes == whole.changes
 
 
+@pytest.mark.long
 def test_large_commits_have_room_beside_small_ones_and_every_node_gives_the_same_positions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 500)
     monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 500)

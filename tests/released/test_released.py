@@ -73,7 +73,8 @@ def test_a_store_opens_accepts_writes_and_opens_again(store: Path) -> None:
     assert ": ok: " in run(store.parents[1] / "open_stores.py", store.name)
 
 
-@pytest.mark.parametrize("version", sorted({path.parent for path in PROGRAMS}), ids=name_of)
-def test_all_public_names_still_exist(version: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("commit", [*[pytest.param(commit, marks=pytest.mark.long) for commit in RELEASES[:-1]], RELEASES[-1]])
+def test_all_public_names_still_exist(commit: str, tmp_path: Path) -> None:
+    version = HERE / commit
     run(version / "make_surface.py", tmp_path / "surface.json", directory=tmp_path)  # it opens what the classes open
     assert run(version / "compare_surface.py", version / "surface.json", tmp_path / "surface.json").strip() == "nothing is missed"

@@ -23,6 +23,7 @@ def test_every_node_serves_while_a_link_is_broken(plan: Plan, caplog: pytest.Log
     assert sum(count for name, count in events.items() if name.startswith("link: ")) == len(plan.links)
 
 
+@pytest.mark.long
 def test_without_a_relay_the_ends_of_a_broken_link_are_not_ready(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL)
     events: Counter[str] = Counter()

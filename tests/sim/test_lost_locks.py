@@ -49,6 +49,7 @@ LOCKS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
 def test_a_holder_fails_if_another_has_changed_its_row_and_only_then(level):
     async def scenario(cluster: SlowCluster) -> None:

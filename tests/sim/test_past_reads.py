@@ -99,6 +99,7 @@ def test_every_node_reads_the_past_from_its_own_replicas() -> None:
     play(story)
 
 
+@pytest.mark.long
 def test_a_node_that_is_cut_off_reads_what_is_resolved() -> None:
     async def story(scene: Scene) -> None:
         await scene.ask(0, "UPDATE counters SET n = 1")

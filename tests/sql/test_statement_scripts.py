@@ -8,7 +8,6 @@ Scripts also run with each executor forced.  Prose that begins with `# Executors
 
 import os
 import re
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -78,15 +77,9 @@ def comparable(script: str) -> list[list[str]]:
     return [block.split("\n") if "ORDER BY" in block else sorted(block.split("\n")) for block in blocks]
 
 
-def forced_runs() -> Iterator[object]:
-    """Yield each script with each executor.  `make test` takes those that often find rows to change, by the engine, as in large tables."""
-    for path in SCRIPTS:
-        has_changes = len(re.findall(r"^(UPDATE|DELETE) .*WHERE", path.read_text(), re.MULTILINE)) >= 3
-        yield pytest.param(path, "engine", id=f"{path.stem}-engine", marks=() if has_changes else pytest.mark.long)
-        yield pytest.param(path, "rows", id=f"{path.stem}-rows", marks=pytest.mark.long)
-
-
-@pytest.mark.parametrize(("path", "executor"), list(forced_runs()))
+@pytest.mark.long
+@pytest.mark.parametrize("executor", ["engine", "rows"])
+@pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_script_by_one_executor(path: Path, executor: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(DEFAULT_SETTINGS, "executor", executor)
     text = path.read_text()

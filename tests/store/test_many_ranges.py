@@ -89,6 +89,7 @@ def test_leases_of_very_many_ranges_come_back_with_a_store() -> None:
     simulate(3, body, config=StoreConfig(wakes_per_s=WAKES_PER_S))
 
 
+@pytest.mark.long
 def test_of_very_many_ranges_those_without_a_lease_close_nothing() -> None:
     """A store closes timestamps of all its ranges together, and checks only a few.  It must leave out those without a lease."""
 
@@ -115,6 +116,7 @@ def test_of_very_many_ranges_those_without_a_lease_close_nothing() -> None:
     simulate(3, body, config=StoreConfig(wakes_per_s=WAKES_PER_S, closed_lag_s=0.01, closed_interval_s=0.1))
 
 
+@pytest.mark.long
 def test_who_asks_for_all_of_very_many_ranges_gets_them_a_few_at_a_time() -> None:
     async def body(cluster: Cluster) -> None:
         range_ids = await split(cluster)

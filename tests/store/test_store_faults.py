@@ -136,6 +136,7 @@ async def fill_disks(cluster: Cluster, chance: random.Random, until: float) -> N
             cluster.take_writes(store_id)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_full_disks", [False, True])
 @pytest.mark.parametrize("seed", range(2))
 def test_counters_survive_faults(seed: int, has_full_disks: bool) -> None:

@@ -61,6 +61,7 @@ async def count_locked(cluster):
     return count
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("changes", [(split,), (transfer,), (split, transfer)], ids=["split", "transfer", "both"])
 @pytest.mark.parametrize(("end", "held_s"), [("commit", 0), ("rollback", 0), ("commit", 8)])
 def test_locks_last_until_their_transaction_ends(changes, end, held_s):
@@ -79,6 +80,7 @@ def test_locks_last_until_their_transaction_ends(changes, end, held_s):
     placed(body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("way", ["rollback", "in one range", "at one node", "at two nodes"])
 def test_a_gateway_releases_locks_in_ranges_that_have_changed_without_its_knowledge(way):
     async def body(cluster, _counts):

@@ -144,6 +144,7 @@ LARGE = (
 )
 
 
+@pytest.mark.long
 def test_a_large_statement_and_small_writers_wait_for_each_other() -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()

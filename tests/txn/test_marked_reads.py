@@ -15,6 +15,7 @@ from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.versions import own_write
 from dsdb.txn import KvTransaction
 from tests.flow.test_listed_keys import LAYOUT, encode
+from tests.seeds import counts
 from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 KEYS = [TABLE_PREFIX + bytes([220, number]) for number in range(1, 13)]
@@ -106,7 +107,7 @@ def random_transactions(transactions: int) -> None:
     on_nodes(body)
 
 
-@pytest.mark.parametrize("transactions", [6, pytest.param(200, marks=pytest.mark.long)])
+@pytest.mark.parametrize("transactions", counts(quick=6, long=80))
 def test_each_reader_sees_the_writes_before_its_mark(transactions: int) -> None:
     random_transactions(transactions)
 

@@ -126,6 +126,7 @@ def test_a_failed_check_in_any_range_leaves_nothing() -> None:
     placed(body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_applied", [True, False])
 def test_the_gateway_learns_the_outcome_after_the_node_is_cut_off(is_applied: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(cluster: Cluster, _: Counts) -> None:
@@ -176,6 +177,7 @@ def test_a_row_is_locked_once_until_its_lock_is_given_back() -> None:
     placed(body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_changed", [True, False])
 def test_a_read_without_a_timestamp_joins_the_snapshot_before_it_gives_its_lock_back(is_changed: bool) -> None:
     async def body(cluster: Cluster, _: Counts) -> None:

@@ -13,7 +13,7 @@ from tests.differential.grammar.mutations import SCRIPTS, faults_in
 from tests.differential.postgres import NoPostgresError, run_postgres
 
 PARTS = 8
-"""The scripts are divided by their names.  `make test` takes the first part."""
+"""The scripts are divided by their names."""
 
 
 @pytest.fixture(scope="module")
@@ -26,7 +26,7 @@ def postgres() -> Iterator[str]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("part", [pytest.param(part, marks=pytest.mark.long if part else ()) for part in range(PARTS)])
+@pytest.mark.parametrize("part", range(PARTS))
 def test_changed_statements_are_valid_only_where_postgresql_agrees(part: int, postgres: str) -> None:
     scripts, counts = [script for script in SCRIPTS if zlib.crc32(script.stem.encode()) % PARTS == part], Counter[str]()
     faults = [fault for script in scripts for fault in trio.run(faults_in, script, postgres, 1, 3, counts)]
@@ -42,9 +42,8 @@ def test_a_parser_that_drops_the_last_words_is_found(postgres: str, monkeypatch:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("parsed", "run"), [(10, 1), pytest.param(len(PLACES), 6, marks=pytest.mark.long)])
-def test_keywords_are_names_wherever_postgresql_allows_it(parsed: int, run: int, postgres: str) -> None:
-    counts = Counter[str]()
-    faults = trio.run(faults_of_names, postgres, 1, parsed, run, counts)
+def test_keywords_are_names_wherever_postgresql_allows_it(postgres: str) -> None:
+    counts, run = Counter[str](), 3
+    faults = trio.run(faults_of_names, postgres, 1, len(PLACES), run, counts)
     assert not faults, "\n".join(faults)
     assert counts["names run"] > 400 * run

@@ -103,6 +103,7 @@ def test_recovery_keeps_the_survivors_data_and_new_nodes_can_join() -> None:
     simulate(body)
 
 
+@pytest.mark.long
 def test_a_survivor_has_all_writes_acknowledged_before_the_reported_time() -> None:
     """The other nodes die one after another during many commits."""
 

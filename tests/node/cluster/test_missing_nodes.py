@@ -14,6 +14,7 @@ from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.sim.sql_clients import Session
 
 
+@pytest.mark.long
 def test_scans_and_steering_name_the_nodes_that_are_down() -> None:
     async def fails(session: Session, text: str) -> None:
         with pytest.raises(CannotConnectNowError, match=r"are unreachable: nodes 2, 3$") as caught:

@@ -80,6 +80,7 @@ def count_traffic(monkeypatch: pytest.MonkeyPatch, gateway: Host) -> Counter[str
     return counts
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mode", ["postgres", "strict"])
 def test_a_change_of_a_small_table_is_one_commit(mode: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(hosts: Hosts) -> None:
@@ -240,6 +241,7 @@ async def leases_at(host: Host) -> dict[bytes, bool]:
     return {key: node_lease.decode_lease(value).expiration >= now for key, value in rows}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("text", "is_noticed"),
     [("ALTER TABLE t ADD x INT", True), ("ALTER TABLE t ADD x INT", False), ("BEGIN; ALTER TABLE t ADD x INT; COMMIT", True)],

@@ -87,6 +87,7 @@ def test_a_migration_waits_for_open_writers_and_sees_their_rows():
     scenario(body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
 def test_a_change_in_a_block_commits_beside_a_writer(level):
     async def body(a, b, c, work):
@@ -267,6 +268,7 @@ def test_a_rollback_to_a_savepoint_frees_the_table_for_a_change():
     scenario(body)
 
 
+@pytest.mark.long
 def test_a_block_changes_more_tables_than_a_statement_has_runs():
     async def body(a, b, c, work):
         loop = "DO $$ BEGIN FOR i IN 1..110 LOOP EXECUTE format('{}', i); END LOOP; END $$"
@@ -303,6 +305,7 @@ def test_a_reader_keeps_its_snapshot_after_it_has_waited_for_lock_table():
     scenario(body)
 
 
+@pytest.mark.long
 def test_a_dump_reads_its_snapshot_whenever_it_begins_beside_a_migration(monkeypatch):
     async def commit_later(txn, **options):
         if txn is held:

@@ -219,6 +219,7 @@ def test_an_empty_result_keeps_its_types(engine: QueryEngine) -> None:
     assert table.schema.types == [pa.int64(), pa.float64()]
 
 
+@pytest.mark.long
 def test_a_query_that_ignores_cancellation_does_not_block_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdb.sql.duckdb.engine.query_engine.ABANDON_SECONDS", 0.1)
     # A single call that takes a good part of a second, during which the engine does not check for interrupts.

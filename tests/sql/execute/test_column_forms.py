@@ -296,6 +296,7 @@ def test_column_forms_of_zones_around_changes_of_clocks(zone: str) -> None:
         _check_column_form("ADD_IN_ZONE(text,timestamptz,interval)", zones, times, [span] * len(times))
 
 
+@pytest.mark.long
 def test_scans_call_no_python_for_each_row(monkeypatch: pytest.MonkeyPatch) -> None:
     rows, converted = 4_000, [0]
     datums = python_functions._datums

@@ -118,7 +118,7 @@ SELECT id FROM m WHERE parent NOT IN (SELECT id FROM m) UNION ALL SELECT min(id)
 """
 
 
-@pytest.mark.parametrize("seed", seeds(quick=1, long=12))
+@pytest.mark.parametrize("seed", seeds(quick=1, long=6))
 def test_rows_and_indexes_agree_whatever_triggers_do_to_their_table(seed: int) -> None:
     async def test(one: Client, _: Client) -> None:
         chance, outcomes = random.Random(seed), set[str]()

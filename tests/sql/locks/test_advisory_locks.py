@@ -161,6 +161,7 @@ def test_deadlocks_also_with_row_locks() -> None:
     simulate(body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_clock_stopped", [False, True])
 def test_a_holder_that_is_cut_off_loses_its_session_and_cannot_commit(is_clock_stopped: bool) -> None:
     async def body(hosts: Hosts) -> None:

@@ -194,6 +194,7 @@ def test_a_schema_change_renews_only_the_rows_of_its_table() -> None:
     run(scenario)
 
 
+@pytest.mark.long
 def test_lookups_find_the_rows_that_a_scan_finds() -> None:
     async def scenario(client: Client) -> None:
         await client.script(SCHEMA)

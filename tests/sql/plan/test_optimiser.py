@@ -107,6 +107,7 @@ def test_ordinary_statements_read_few_rows():
     in_database(work)
 
 
+@pytest.mark.long
 def test_the_row_executor_takes_a_join_that_the_engine_refuses():
     async def work(run):
         query = "SELECT count(x) FROM events e LEFT JOIN unnest(ARRAY[e.kind]) x ON x IN (SELECT size FROM details WHERE id < 3)"
@@ -115,6 +116,7 @@ def test_the_row_executor_takes_a_join_that_the_engine_refuses():
     in_database(work)
 
 
+@pytest.mark.long
 def test_a_join_samples_a_table_only_once():
     async def work(run):
         query = "SELECT count(*) FROM details d JOIN events e TABLESAMPLE BERNOULLI (50) ON e.id = d.id / d.id WHERE d.size <= 40"
@@ -150,6 +152,7 @@ def test_the_engine_reads_a_table_by_the_optimisers_path():
     in_database(work)
 
 
+@pytest.mark.long
 def test_the_engine_sees_the_transactions_own_writes_through_found_keys():
     async def work(run):
         query = "SELECT sum(kind), max((SELECT stddev(size) FROM details)) > 0 FROM events, details WHERE author = 7 AND size = 1"
@@ -160,6 +163,7 @@ def test_the_engine_sees_the_transactions_own_writes_through_found_keys():
     in_database(work)
 
 
+@pytest.mark.long
 def test_a_statement_has_a_plan_for_each_class_of_values(monkeypatch):
     planned, plan_tree = [], query_plan.plan_tree
     monkeypatch.setattr(query_plan, "plan_tree", lambda *arguments: planned.append(1) or plan_tree(*arguments))
@@ -192,6 +196,7 @@ async def counts_of(run):
     return found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_checked", [True, False])
 def test_a_plan_serves_only_the_values_that_it_has_assumed(is_checked, monkeypatch):
     if not is_checked:

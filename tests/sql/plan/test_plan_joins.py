@@ -4,6 +4,7 @@ import contextlib
 
 import duckdb
 import pyarrow as pa
+import pytest
 import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -63,6 +64,7 @@ def whole_tables() -> duckdb.DuckDBPyConnection:
     return connection
 
 
+@pytest.mark.long
 def test_distributed_joins_agree_with_joins_of_whole_tables() -> None:
     async def main() -> None:
         async with SelectSession(EngineLimits(connections=1, threads=1)) as session:

@@ -111,6 +111,7 @@ def test_cells_store_what_parsed_rows_do(connection, monkeypatch, type_):
     assert found[0].startswith("[(0, ")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("executor", ["rows", "engine"])
 def test_cells_of_a_query_have_the_types_and_values_of_parsed_rows(connection, monkeypatch, executor):
     texts = [f"SELECT n, v::text, pg_typeof(v)::text FROM (VALUES {rows_of(own, count=24)}) q (n, v)" for own in CELLS.values()]
@@ -118,6 +119,7 @@ def test_cells_of_a_query_have_the_types_and_values_of_parsed_rows(connection, m
     assert all(each[0].startswith("[(0, ") for each in found)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("executor", ["rows", "engine"])
 def test_cells_stand_wherever_values_do(connection, monkeypatch, executor):
     rows = rows_of(["# + 1", "NULL", "-#"], count=20)
@@ -161,6 +163,7 @@ def test_volatile_cells_are_evaluated_for_each_row_in_order(connection):
     assert len({row[3] for row in found}) == 30
 
 
+@pytest.mark.long
 def test_the_binder_works_once_for_each_shape(connection, monkeypatch):
     parsed = []
     monkeypatch.setattr(shapes, "_parsed", lambda text, parse=shapes._parsed: parsed.append(text) or parse(text))

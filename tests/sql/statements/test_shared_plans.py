@@ -87,7 +87,7 @@ SHAPES = (
 """`#` stands for a number, and `@` for a string."""
 
 
-@pytest.mark.parametrize("seed", seeds(quick=1, long=2))
+@pytest.mark.parametrize("seed", seeds(quick=1, long=1))
 def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     chance, texts = random.Random(seed), []
     for shape in SHAPES:

@@ -56,6 +56,7 @@ def columns_and_values(draw: st.DrawFn) -> tuple[LayoutColumn, list[Any], list[i
     return column, [chance.choice(pool) for _ in range(rows)], places, draw(st.lists(column_datums(column), min_size=40, max_size=40))
 
 
+@pytest.mark.long
 @few
 @given(columns_and_values())
 def test_a_chunk_returns_its_values_whole_patched_and_one_by_one(drawn: tuple[LayoutColumn, list[Any], list[int], list[Any]]) -> None:

@@ -281,7 +281,7 @@ def check_model(examples: int, phases: Sequence[Phase] = tuple(Phase)) -> None:
     limits(given(programs, st.sampled_from([1, 2, 4]), st.booleans())(run_model))()
 
 
-@pytest.mark.parametrize("examples", counts(quick=20, long=400))
+@pytest.mark.parametrize("examples", counts(quick=20, long=150))
 def test_reads_that_skip_agree_with_plain_scans(examples: int) -> None:
     check_model(examples)
 

@@ -234,6 +234,7 @@ def lose_pages(log: Path, behind: int, chance: random.Random) -> None:
     log.write_bytes(content)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_lost_pages_of_the_log_cost_only_unsynced_writes(directory: Path, tmp_path: Path, seed: int) -> None:
     chance = random.Random(seed)

@@ -145,6 +145,7 @@ def test_load_on_one_row_or_few_rows_or_one_replica_cuts_nothing() -> None:
     simulate(3, body)
 
 
+@pytest.mark.long
 def test_a_lease_takes_nothing_along_and_an_idle_range_has_nothing() -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.replicate(TABLES, [2, 3])

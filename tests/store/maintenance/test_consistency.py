@@ -147,6 +147,7 @@ def test_a_pass_finds_it_without_being_asked_and_then_rests() -> None:
     simulate(3, body, config=StoreConfig(check_interval_s=60.0))
 
 
+@pytest.mark.long
 def test_what_goes_bad_where_nothing_is_written_is_found_some_intervals_later() -> None:
     async def body(cluster: Cluster) -> None:
         await filled(cluster)
@@ -293,6 +294,7 @@ def test_replicas_that_are_only_slow_are_compared() -> None:
     simulate(3, body)
 
 
+@pytest.mark.long
 def test_writes_go_on_while_ranges_are_checked_and_repaired() -> None:
     async def body(cluster: Cluster) -> None:
         await filled(cluster)

@@ -193,6 +193,7 @@ def test_a_learner_that_died_while_another_one_got_its_data_does_not_vote() -> N
     simulate(5, body)
 
 
+@pytest.mark.long
 def test_a_report_tells_what_has_changed_and_an_idle_store_has_nothing_to_tell() -> None:
     async def body(cluster: Cluster) -> None:
         store = cluster.store(1)

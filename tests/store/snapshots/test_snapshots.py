@@ -265,6 +265,7 @@ def test_what_it_writes_is_not_synced_in_the_loop() -> None:
     simulate(2, body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("behind_s", [0.5, 3.0])
 def test_splits_while_a_follower_is_behind_cost_no_raft_snapshots(behind_s: float) -> None:
     """A snapshot of one side would skip its next split, so that each right side would need a snapshot, too."""
