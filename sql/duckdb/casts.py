@@ -2,13 +2,13 @@
 
 from functools import partial
 
+from dsdb.sql.duckdb.jsonb import by_integer, number_of_part
 from dsdb.sql.functions.arrays.engine import guarded
 from dsdb.sql.functions.arrays.texts import engine_array_to_text, engine_text_to_array
 from dsdb.sql.functions.casts import CAST_UDFS
-from dsdb.sql.functions.json.engine import by_integer, number_of_part
 from dsdb.sql.functions.rows.general import ENGINE_ROW_CASTS
 from dsdb.sql.functions.short_decimals import of_fixed
-from dsdb.sql.types.engine_operands import once
+from dsdb.sql.types.engine_operands import PrintedCall, once
 from dsdb.sql.types.sql_type import CASTS, NUMERIC, TEXT, VARBIT, VECTORS, SqlType, TypeName, array_of
 
 
@@ -32,7 +32,7 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
         source = source.evaluated
     item = target.element or target
     if source != target and (any(each.is_row or each.ranges for each in (source.element or source, item)) or item.modifier is not None):
-        return ENGINE_ROW_CASTS[explicit]([text], [source], target)
+        return ENGINE_ROW_CASTS[explicit](PrintedCall.of([text], [source], target))
     if (source.element is not None or target.element is not None) and (source.name, target.name) not in CASTS:
         return _array_cast(text, source, target, explicit, is_flat)
     if target.has_second_digits and source != target:
@@ -93,7 +93,7 @@ def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool, is_
         [text],
         [] if is_flat else [0],
         lambda given: f"list_transform({given[0]}, lambda i: {item})",
-        lambda given: ENGINE_ROW_CASTS[explicit](given, [source], target),
+        lambda given: ENGINE_ROW_CASTS[explicit](PrintedCall.of(given, [source], target)),
     )
 
 

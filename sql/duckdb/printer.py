@@ -7,10 +7,9 @@ Invariants:
 - In the engine a printed expression has the type that `engine_type` returns for its bound type (of a DECIMAL, only the scale).
 - A DECIMAL without precision ("plain") is text in the engine.  Comparisons, ORDER BY and DISTINCT use its `numeric_key`,
   except a comparison with a column of fixed scale (`engine_compared`).
-- A function that the engine lacks is computed here if all arguments are constants.  Otherwise it is rejected (0A000).
+- Printing refuses nothing: the planner gives the engine only what it `supports`.
 """
 
-import re
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from decimal import Decimal
@@ -18,11 +17,12 @@ from typing import Any
 
 from dsdb.sql.duckdb.casts import engine_cast, engine_type
 from dsdb.sql.duckdb.draws import engine_with_draws
+from dsdb.sql.duckdb.fast_paths import FAST_PATHS
 from dsdb.sql.duckdb.float_checks import engine_checked, may_overflow
 from dsdb.sql.duckdb.guards import engine_coalesce, engine_connector, filtered_call, has_guard
+from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import ENGINE_NAMES, OrderedValues, engine_ordered_set, engine_percentiles
 from dsdb.sql.functions.arrays.building import engine_collected
@@ -40,13 +40,12 @@ from dsdb.sql.functions.decimals import (
     sum_aggregate_type,
 )
 from dsdb.sql.functions.domains import TESTED_ITEMS
-from dsdb.sql.functions.json.engine import by_integer, needed_text
 from dsdb.sql.functions.short_decimals import engine_plain_call
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
 from dsdb.sql.ir.properties import is_flat
 from dsdb.sql.ir.relational import Quantified, SubQuery, SubQueryKind
-from dsdb.sql.ir.rewriting import with_columns, with_draws_as_columns
+from dsdb.sql.ir.rewriting import has_query, with_columns, with_draws_as_columns
 from dsdb.sql.ir.scalars import (
     ORDER_COMPARATORS,
     TESTED,
@@ -83,8 +82,9 @@ from dsdb.sql.ir.scalars import (
     in_list,
     is_constant,
 )
+from dsdb.sql.text.characters import is_digits
+from dsdb.sql.types.engine_operands import Operand, PrintedCall, constant_operand, once, render_constant, typed
 from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, SqlType, TypeName
-from dsdb.sql.types.text_format import render_constant as render_constant
 from dsdb.storage.arrays import ShapedArray
 
 SUMMED_PRECISION_MAX = 26
@@ -97,7 +97,7 @@ def engine_output(column_sql: str, type_: SqlType) -> str:
 
 
 def engine_sql(bound: Scalar) -> str:
-    """Print a bound scalar for the engine.  Raises FeatureNotSupportedError."""
+    """Print a bound scalar for the engine."""
     return engine_with_draws(bound, render) or render(bound)
 
 
@@ -173,7 +173,7 @@ def render(node: Scalar) -> str:
 
 def _render_constant(node: Constant) -> str:
     table_sql = None if node.parameter is None else move_to_table(node.parameter, node.value, node.type)
-    return table_sql or render_constant(node.value, node.type)
+    return table_sql or constant_operand(node.value, node.type)
 
 
 def _render_condition(node: Scalar, operand: Render = render) -> str:
@@ -218,62 +218,77 @@ def _render_items(array: Scalar) -> str:
     return render(array) if is_flat(array) else engine_items(render(array))
 
 
-def _render_call(node: Call, clause: str = "") -> str:
-    """Print a call.  clause: the FILTER and OVER of an aggregate."""
+def _render_call(node: Call) -> str:
+    """Print a call of a scalar or set-returning function."""
     if node.domain_test is not None:
         return _render_tested(node, node.domain_test)
     if may_overflow(node):
         return engine_checked(node, render)
-    overload, nodes = node.overload, node.arguments
-    aggregate = node if isinstance(node, AggregateCall) else None
+    overload, nodes = node.overload, node.operands
     if overload.key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=overload.name == "<>ALL")) is not None:
         return listed
     types = [argument.type for argument in nodes]
     if (vector := node.vector_function) is not None:
         return f'"{vector.engine_name}"({", ".join(map(engine_cast, map(render, nodes), types, vector.arguments))})'
     if overload.plain_function is not None and (overload.engine is None or NUMERIC in (*types, node.type)):
-        if all(map(is_constant, nodes)):
-            return _render_folded(node, nodes)
-        codes = [overload.argument(place) for place in range(len(nodes))]
-        values = [
-            engine_cast(render(one), type_, NUMERIC) if code == "numeric" else render(one) for one, type_, code in zip(nodes, types, codes)
-        ]
-        if overload.result == "numeric":
-            return engine_plain_call(overload.plain_function, overload.short_rule, values)
-        return f"{overload.plain_function}({', '.join(values)})"
+        return _render_folded(node) if all(map(is_constant, nodes)) else _render_plain_call(node, overload.plain_function)
     if overload.reads_catalog and is_constant(nodes[-1]) and is_fixed(node):
-        return render_constant(compile_scalar(node, {})((), ()), node.type)
-    if overload.engine is None:
-        return _render_folded(node, nodes)
-    if aggregate is not None and is_plain_sum(aggregate):
-        return _render_plain_sum(aggregate, clause)
-    if aggregate is not None and overload.name in ENGINE_NAMES:
-        return _render_ordered_set(aggregate, clause)
-    is_set = overload.kind is FunctionKind.SET
-    arguments = _render_arguments(nodes, engine_sql if is_set else render, is_template=isinstance(overload.engine, str))
-    if overload.usual is not None and (faster := overload.usual(*arguments)) is not None:
+        return _render_folded(node)
+    engine, any_shape = overload.engine, overload.any_shape
+    assert engine is not None, f"the engine does not support {overload.key}"
+    call = PrintedCall(_render_operands(node, engine_sql if overload.kind is FunctionKind.SET else render), node.type)
+    if (fast_path := FAST_PATHS.get(overload.key)) is not None and (faster := fast_path(*call.operands)) is not None:
         return faster
-    if overload.any_shape is not None:
-        return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, node.type)
-    if aggregate is not None and overload.name == "string_agg" and not is_constant(nodes[1]):
-        return _render_separated(aggregate, arguments, clause)
-    is_distinct, order = (False, ()) if aggregate is None else (aggregate.is_distinct, aggregate.order)
-    if aggregate is not None and is_distinct and overload.name in ("array_agg", "string_agg"):
-        return _render_distinct(aggregate, arguments, clause)
-    if is_distinct and not types[0].has_plain_equality and overload.name == "count":
-        arguments[0] = engine_sort_key(arguments[0], types[0])
-    template = overload.engine
-    if callable(template):
-        if overload.kind is FunctionKind.SCALAR:
-            return template(arguments, types, node.type)
-        # Braces of the arguments, as in a regular expression, are not places of the template.
-        template = template([argument.replace("{", "{{").replace("}", "}}") for argument in arguments], types, node.type)
-    fields: dict[str, Any] = {"all": ", ".join(arguments)}
-    if overload.kind is not FunctionKind.SCALAR:
-        distinct = "DISTINCT " if is_distinct else ""
-        fields |= {"d": distinct, "o": f" ORDER BY {_render_order(order)}" if order else "", "c": clause}
-        fields["t"] = engine_type(node.type)
-    return template.format(*arguments, **fields)
+    if any_shape is None:
+        return call.printed(engine)
+    places = [at for at, each in enumerate(nodes) if not is_flat(each)]
+    if has_query(*[each for each in nodes if not each.type.is_array]):
+        # An item may end up in the lambda that visits the array, where the engine takes no sub-query.
+        return once(lambda *names: guarded_call(call.with_texts(names), places, engine, any_shape), *call.operands)
+    return guarded_call(call, places, engine, any_shape)
+
+
+def _render_folded(node: Call) -> str:
+    return constant_operand(compile_scalar(node, {})((), ()), node.type)
+
+
+def _render_plain_call(node: Call, function: str) -> str:
+    """Print a call that takes or gives a plain DECIMAL."""
+    overload = node.overload
+    values = [
+        engine_cast(render(each), each.type, NUMERIC) if overload.argument(at) == "numeric" else render(each)
+        for at, each in enumerate(node.operands)
+    ]
+    return engine_plain_call(function, overload.short_rule, values) if overload.result == "numeric" else f"{function}({', '.join(values)})"
+
+
+def _render_operands(node: Call, print_: Render) -> list[Operand]:
+    """Print the arguments of a call.  Items beside an array may end up in a lambda."""
+    has_lambda = callable(node.overload.engine) and any(each.type.is_array for each in node.arguments)
+    printed = []
+    for each in node.arguments:
+        with large_values_in_text() if has_lambda and not each.type.is_array else nullcontext():
+            printed.append(typed(print_(each), each.type))
+    return printed
+
+
+def _render_aggregate(node: AggregateCall) -> str:
+    clause, node = _filter_clause(node) + ("" if node.over is None else _over_clause(node.over)), filtered_call(node)
+    name, engine = node.name, node.overload.engine
+    assert engine is not None, f"the engine does not support {node.overload.key}"
+    if is_plain_sum(node):
+        return _render_plain_sum(node, clause)
+    if name in ENGINE_NAMES:
+        return _render_ordered_set(node, clause)
+    operands = _render_operands(node, render)
+    if name == "string_agg" and not is_constant(node.operands[1]):
+        return _render_separated(node, operands, clause)
+    if node.is_distinct and name in ("array_agg", "string_agg"):
+        return _render_distinct(node, operands, clause)
+    if node.is_distinct and name == "count" and not (type_ := operands[0].type).has_plain_equality:
+        operands[0] = typed(engine_sort_key(operands[0], type_), type_)
+    order = f" ORDER BY {_render_order(node.order)}" if node.order else ""
+    return PrintedCall(operands, node.type, "DISTINCT " if node.is_distinct else "", order, clause).printed(engine)
 
 
 def is_plain_sum(node: Scalar) -> bool:
@@ -329,16 +344,6 @@ def _with_fixed_scale(node: Scalar) -> Scalar | None:
     return engine_text(f"(CASE {branches} ELSE {default} END)", fixed)
 
 
-def _render_arguments(nodes: Sequence[Scalar], print_: Render, *, is_template: bool) -> list[str]:
-    """Print the arguments of a call.  Items beside an array may end up in a lambda."""
-    has_lambda = not is_template and any(node.type.is_array for node in nodes)
-    printed = []
-    for node in nodes:
-        with large_values_in_text() if has_lambda and not node.type.is_array else nullcontext():
-            printed.append(print_(node))
-    return printed
-
-
 def _render_distinct(node: AggregateCall, arguments: Sequence[str], clause: str) -> str:
     """Print array_agg or string_agg with DISTINCT.  PostgreSQL sorts the values to find the distinct ones, also without ORDER BY."""
     value, type_, order = arguments[0], node.operands[0].type, node.order
@@ -370,13 +375,6 @@ def _render_separated(node: AggregateCall, arguments: Sequence[str], clause: str
     return ("unhex({})" if is_bytes else "{}").format(f"list_aggregate({parts}, 'string_agg', '')")
 
 
-def _render_folded(node: Call, arguments: Sequence[Scalar]) -> str:
-    overload = node.overload
-    if overload.evaluate is None or not all(is_constant(argument) for argument in arguments):
-        raise FeatureNotSupportedError(f"{overload.name} is only supported with constant arguments in this query")
-    return render_constant(compile_scalar(node, {})((), ()), node.type)
-
-
 def _render_order(order: Sequence[SortKey]) -> str:
     return ", ".join([f"{_sort_key(key.value, render(key.value))} {key.direction}" for key in order])
 
@@ -387,10 +385,6 @@ def _filter_clause(node: AggregateCall) -> str:
         return ""
     # The engine computes a FILTER as a value, so all operands of its AND and OR.
     return f" FILTER (WHERE {f'CASE WHEN {_render_condition(condition)} THEN TRUE END' if has_guard(condition) else render(condition)})"
-
-
-def _render_aggregate(node: AggregateCall) -> str:
-    return _render_call(filtered_call(node), _filter_clause(node) + ("" if node.over is None else _over_clause(node.over)))
 
 
 def _over_clause(over: Over) -> str:
@@ -439,12 +433,9 @@ def _render_parameter(node: Parameter) -> str:
     return f"CAST(${node.number} AS {engine_type(node.type)})"
 
 
-_SHORT_INTEGER = re.compile("-?[0-9]{1,18}")
-
-
 def _render_comparison(node: Comparison) -> str:
-    if (quick := _render_json_integer(node)) is not None:
-        return quick
+    if (faster := _render_json_integer(node)) is not None:
+        return faster
     one, other = _comparable(*node.operands, key=_key_for(node.operator))
     return f"({one} {node.operator} {other})"
 
@@ -455,7 +446,7 @@ def _render_json_integer(node: Comparison) -> str | None:
     if node.operator not in ORDER_COMPARATORS or call_of(part) not in _JSON_PARTS or not is_constant(other):
         return None
     type_, symbol, bound = part.type, node.operator, str(constant_of(other))
-    if not type_.is_json or not _SHORT_INTEGER.fullmatch(bound):
+    if not type_.is_json or not is_digits(digits := bound.removeprefix("-")) or len(digits) > 18:
         return None
     key = engine_sort_key(render(other), type_)
     return by_integer(render(part), "BIGINT", f"{{}} {symbol} {bound}".format, lambda sql: f"{engine_sort_key(sql, type_)} {symbol} {key}")

@@ -41,7 +41,7 @@ from dsdb.sql.ir.relational import (
     ValuesList,
 )
 from dsdb.sql.ir.scalars import Call, Render, Scalar, SortKey, is_constant
-from dsdb.sql.types.text_format import render_constant
+from dsdb.sql.types.engine_operands import render_constant
 from dsdb.storage.datum import INT64_MAX, Kind
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError

@@ -13,6 +13,7 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.functions.rows.engine import engine_rule
 from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
 from dsdb.sql.types.sql_type import INTERVAL, SqlType, TypeName
 
 
@@ -29,15 +30,16 @@ def _extreme(choose: Callable[..., Any]) -> Callable[[Sequence[SqlType], SqlType
     return make
 
 
-def _engine_extreme(name: str, choose: Callable[..., Any]) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
+def _engine_extreme(name: str, choose: Callable[..., Any]) -> EngineRule:
     # The engine's greatest() and least() compare months, days and microseconds of intervals separately.
     pair = define_udf(f"{name}(interval,interval)", [INTERVAL, INTERVAL], INTERVAL, _extreme(choose)([INTERVAL], INTERVAL), strict=False)
 
     of_arrays = engine_rule(f"{name} of arrays", _extreme(choose))
 
-    def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+    def printed(call: PrintedCall) -> str:
+        arguments, result = call.operands, call.result
         if result.element is not None and result.element.name is TypeName.INTERVAL:
-            return of_arrays(arguments, types, result)
+            return of_arrays(call)
         if result.has_sort_key or result.is_array:
             step = -1 if choose is max else 1  # of equal values, the first one wins
             keys = (f"{{'k': {engine_sort_key(text, result)}, 'p': {at * step}, 'v': {text}}}" for at, text in enumerate(arguments))
@@ -45,19 +47,19 @@ def _engine_extreme(name: str, choose: Callable[..., Any]) -> Callable[[Sequence
             return f"({name}({', '.join(pairs)})).v"
         if result.name is not TypeName.INTERVAL:
             return f"{name}({', '.join(arguments)})"
-        return reduce(lambda left, right: f"{pair}({left}, {right})", arguments)
+        return reduce(lambda left, right: f"{pair}({left}, {right})", map(str, arguments))
 
     return printed
 
 
 def _nullif(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, Any], Any]:
-    key = comparison_key(types[0], only_equality=True) or (lambda value: value)
+    key = comparison_key(types[0]) or (lambda value: value)
     return lambda left, right: None if left is not None and right is not None and key(left) == key(right) else left
 
 
-def _engine_nullif(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
-    left, right = arguments
-    if result.has_spellings:
+def _engine_nullif(call: PrintedCall) -> str:
+    (left, right), result = call.operands, call.result
+    if result.has_sort_key:
         return f"(CASE WHEN {engine_sort_key(left, result)} = {engine_sort_key(right, result)} THEN NULL ELSE {left} END)"
     return f"nullif({left}, {right})"
 
@@ -71,16 +73,16 @@ def _type_name(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], str]:
     return lambda value: types[0].general_name
 
 
-def _engine_type_name(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
-    name = f"'{types[0].general_name}'"
-    return f"(CASE WHEN {arguments[0]} IS NULL THEN {name} ELSE {name} END)"
+def _engine_type_name(call: PrintedCall) -> str:
+    name = f"'{call.types[0].general_name}'"
+    return f"(CASE WHEN {call.operands[0]} IS NULL THEN {name} ELSE {name} END)"
 
 
 def _define_count(name: str, *, of_nulls: bool) -> None:
     test = "IS NULL" if of_nulls else "IS NOT NULL"
     define(
         f"{name}(each...) -> int4",
-        engine=lambda arguments, *_: f"({' + '.join([f'CAST(({argument}) {test} AS INTEGER)' for argument in arguments])})",
+        engine=lambda call: f"({' + '.join([f'CAST(({argument}) {test} AS INTEGER)' for argument in call.operands])})",
         evaluate=lambda *values: sum([(value is None) is of_nulls for value in values]),
         strict=False,
         never_null=True,

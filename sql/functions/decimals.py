@@ -34,9 +34,11 @@ from dsdb.sql.functions import short_decimals
 from dsdb.sql.functions.decimal_columns import GROUP, SIGNIFICANT_MIN
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import NOT_CONSTANT
+from dsdb.sql.functions.short_decimals import scale_of
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
-from dsdb.sql.types.engine_operands import literal_of, once
+from dsdb.sql.types.engine_operands import PrintedCall, once, value_of_operand
 from dsdb.sql.types.sql_type import INT, NUMERIC, TEXT, SqlType, TypeName
+from dsdb.sql.types.text_format import format_text
 
 PRECISION_MAX = 38
 SCALE_MAX = 30
@@ -176,17 +178,13 @@ def engine_name(type_: SqlType) -> str:
     return f"DECIMAL({precision},{scale})"
 
 
-def engine_arithmetic(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType, operator: str) -> str:
+def engine_arithmetic(operator: str, call: PrintedCall) -> str:
     """Print a + b, a - b or a * b so that the engine computes it with the precision of the result."""
-    widths = [precision_and_scale(type_) for type_ in types]
-    left, right = arguments[0], arguments[1]
-    if (
-        not _is_in_64_bits.get()
-        and precision_and_scale(result)[0] > _INT64_PRECISION
-        and max(widths[0][0], widths[1][0]) <= _INT64_PRECISION
-    ):
-        left = f"CAST({left} AS DECIMAL({_INT64_PRECISION + 1},{widths[0][1]}))"
-    text = f"({left} {operator} {right})"
+    (left, right), result = call.operands, call.result
+    (precision, scale), (other_precision, _) = map(precision_and_scale, call.types)
+    is_widened = max(precision, other_precision) <= _INT64_PRECISION < precision_and_scale(result)[0] and not _is_in_64_bits.get()
+    first = f"CAST({left} AS DECIMAL({_INT64_PRECISION + 1},{scale}))" if is_widened else left
+    text = f"({first} {operator} {right})"
     if operator != "*" and precision_and_scale(result)[0] == PRECISION_MAX:
         return f"CAST({text} AS {engine_name(result)})"
     return text
@@ -202,17 +200,17 @@ def engine_sum(argument: str, type_: SqlType, clause: str = "") -> str:
 def engine_plain_sum(argument: str, clause: str, share: Share | None = None) -> tuple[str, str]:
     """Print sum() and count() of a plain DECIMAL.
 
-    Each value is a usual number, which the engine adds as one DECIMAL, or else a rest, which is text.
+    The engine adds the values that fit one DECIMAL(p, s) in that type.  The others, the *rest*, stay texts.
     """
     named = share or (lambda text, _: text)
-    forms = argument.forms if isinstance(argument, short_decimals.PlainText) else None
+    forms = argument.forms if isinstance(argument, short_decimals.PlainDecimal) else None
     # Without `share`, the copies of the division would take longer to plan than it saves.
     if forms is not None and forms.divided and share is not None:
         operands = ", ".join([share(each, 0) for each in forms.divided])
-        usual_scale = share(f"short_quotient_scale({operands})", 1)
-        number = share(f"short_quotient({operands}, {usual_scale})", 2)
+        quotient_scale = share(f"short_quotient_scale({operands})", 1)
+        number = share(f"short_quotient({operands}, {quotient_scale})", 2)
         rest = share(f"CASE WHEN {number} IS NULL THEN {forms.otherwise(forms.exact)} END", 3)
-        scale = f"coalesce(numeric_scale({rest}), {usual_scale})"
+        scale = f"coalesce(numeric_scale({rest}), {quotient_scale})"
     elif forms is not None and forms.short is not None:
         short = named(forms.short, 0)
         number, rest = f"short_number({short})", named(f"CASE WHEN {short} IS NULL THEN {forms.otherwise(forms.exact)} END", 1)
@@ -224,8 +222,8 @@ def engine_plain_sum(argument: str, clause: str, share: Share | None = None) -> 
         rest = named(f"CASE WHEN {number} IS NULL THEN {text} END", 3)
     parts = [f"sum({once(f'numeric_{part}({{}})'.format, rest)})" for part in ("special", "short_whole", "short_fraction")]
     parts += [f"string_agg({once('numeric_long({})'.format, rest)}, ' ')", f"max({scale})"]
-    usual = f"CAST(sum({number}){clause} AS VARCHAR)"
-    return once(_engine_total, usual, *[part + clause for part in parts]), f"count({scale}){clause}"
+    fitting = f"CAST(sum({number}){clause} AS VARCHAR)"
+    return once(_engine_total, fitting, *[part + clause for part in parts]), f"count({scale}){clause}"
 
 
 def _summed_number(text: str, scale: str) -> str:
@@ -233,18 +231,18 @@ def _summed_number(text: str, scale: str) -> str:
     return f"CASE WHEN {fits} THEN TRY_CAST({text} AS DECIMAL({_SUMMED_WHOLE_DIGITS + _SUMMED_SCALE},{_SUMMED_SCALE})) END"
 
 
-def _engine_total(usual: str, special: str, whole: str, fraction: str, long: str, scale: str) -> str:
-    """Print the total of the parts of a sum.  Python adds them, unless all values were usual."""
-    total = f"{_SUM_UDF}(concat_ws(' ', {usual}, {whole}, {long}), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
-    cut = f"rtrim(left({usual}, strpos({usual}, '.') + {scale}), '.')"
+def _engine_total(fitting: str, special: str, whole: str, fraction: str, long: str, scale: str) -> str:
+    """Print the total of the parts of a sum.  Python adds them, unless there is no rest."""
+    total = f"{_SUM_UDF}(concat_ws(' ', {fitting}, {whole}, {long}), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
+    cut = f"rtrim(left({fitting}, strpos({fitting}, '.') + {scale}), '.')"
     return f"CASE WHEN {fraction} IS NULL THEN {cut} ELSE numeric_total({special}, {total}) END"
 
 
 def engine_key(text: str) -> str:
     """Print the key by which a plain DECIMAL is compared and sorted."""
-    if (literal := literal_of(text)) is not None and len(literal) <= _KEY_CHARS:
+    if (value := value_of_operand(text)) is not None and len(format_text(value, NUMERIC)) <= _KEY_CHARS:
         return f"numeric_short_key(CAST({text} AS DOUBLE))"
-    if not isinstance(text, short_decimals.PlainText) or (forms := text.forms).short is None:
+    if not isinstance(text, short_decimals.PlainDecimal) or (forms := text.forms).short is None:
         return f"numeric_key({text})"
     return f"coalesce(numeric_key_of_short({forms.short}), numeric_key({forms.otherwise(forms.exact)}))"
 
@@ -261,7 +259,7 @@ def engine_compared(plain: str, other: SqlType) -> str:
 
 def engine_quotient(total: str, count: str) -> str:
     """Print an average.  total: SQL for the sum as text.  count: SQL for the number of values."""
-    return f"{short_decimals.DIVIDE}({total}, CAST(nullif({count}, 0) AS VARCHAR))"
+    return short_decimals.long_decimal(f"{short_decimals.DIVIDE}({total}, CAST(nullif({count}, 0) AS VARCHAR))")
 
 
 def engine_distinct(name: str, argument: str, clause: str) -> str:
@@ -291,13 +289,6 @@ _SUM_UDF = define_udf("total(text,text,int4)", [TEXT, TEXT, INT], NUMERIC, add_s
 def unit_of(scale: int) -> Decimal:
     """Return 10^-scale."""
     return Decimal((0, (1,), -scale))
-
-
-def scale_of(value: Decimal) -> int:
-    """Return the number of digits after the point."""
-    # The difference is a zero with the value's exponent.  `as_tuple` takes several times as long.
-    exponent = EXACT.subtract(value, value).adjusted() if value.is_finite() else 0
-    return -exponent if exponent < 0 else 0
 
 
 def check_digits(value: Decimal) -> Decimal:

@@ -5,6 +5,7 @@ from typing import Any
 
 from dsdb.sql.errors import UndefinedFunctionError
 from dsdb.sql.functions.registry import define
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall, once
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType
 
@@ -19,8 +20,8 @@ def _end(place: int) -> Callable[[Sequence[SqlType], SqlType], Callable[[Any], i
     return lambda _, result: lambda value: _labels_of(result).values[place][0]
 
 
-def _engine_end(place: int) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
-    return lambda _, __, result: f"CAST({_labels_of(result).values[place][0]} AS BIGINT)"
+def _engine_end(place: int) -> EngineRule:
+    return lambda call: f"CAST({_labels_of(call.result).values[place][0]} AS BIGINT)"
 
 
 def _range(types: Sequence[SqlType], _: SqlType) -> Callable[..., tuple[int, ...]]:
@@ -36,12 +37,13 @@ def _whole_range(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], tuple[
     return lambda _: tuple([number for number, _ in _labels_of(types[0]).values])
 
 
-def _engine_range(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
-    numbers = ", ".join([f"CAST({number} AS BIGINT)" for number, _ in _labels_of(types[0]).values])
-    if len(arguments) == 1:
+def _engine_range(call: PrintedCall) -> str:
+    numbers = ", ".join([f"CAST({number} AS BIGINT)" for number, _ in _labels_of(call.types[0]).values])
+    if len(call.operands) == 1:
         return f"[{numbers}]"
-    first, last = arguments
-    return f"list_filter([{numbers}], lambda each : each >= coalesce({first}, each) AND each <= coalesce({last}, each))"
+    return once(
+        f"list_filter([{numbers}], lambda each : each >= coalesce({{}}, each) AND each <= coalesce({{}}, each))".format, *call.operands
+    )
 
 
 define("enum_range(any) -> anyarray", engine=_engine_range, evaluate=_whole_range, typed=True, strict=False, never_null=True)

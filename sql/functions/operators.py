@@ -9,7 +9,7 @@ Not here: comparisons, AND, OR and NOT (`dsdb.sql.bind.scalars.operators`).
 
 import math
 import operator
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from decimal import Decimal
 from functools import partial
 from typing import Any
@@ -22,8 +22,6 @@ from dsdb.sql.functions.result_length import concatenate
 from dsdb.sql.functions.short_decimals import by_template
 from dsdb.sql.types.builtin.floats import round_real
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.engine_operands import once
-from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS, add_interval, check_date, check_interval, check_timestamp
 from dsdb.storage.datum import DATE_MAX, DATE_MIN, DAY_MICROSECONDS, MONTH_DAYS, TIMESTAMP_MIN, Interval
 
@@ -139,10 +137,6 @@ def _shift_right(bits: int) -> Callable[[int, int], int]:
     return lambda value, count: value >> (count % max(bits, 32))
 
 
-def _wide(symbol: str) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
-    return lambda arguments, types, result: decimals.engine_arithmetic(arguments, types, result, symbol)
-
-
 def _define_decimals() -> None:
     for name, symbol, operation, rule, short, on_columns in (
         ("+", "+", EXACT.add, decimals.sum_type, "short_add({}, {})", "add"),
@@ -153,7 +147,7 @@ def _define_decimals() -> None:
     ):
         define(
             f"{name}(numeric, numeric) -> numeric",
-            engine=_wide(symbol),
+            engine=partial(decimals.engine_arithmetic, symbol),
             evaluate=decimals.arithmetic(operation),
             typed=True,
             result_rule=rule,
@@ -265,18 +259,6 @@ def _check_timestamp_range(text: str) -> str:
     return f"invoke(lambda t: CASE WHEN {is_wrong} THEN error('[22008] timestamp out of range') ELSE t END, {text})"
 
 
-def _engine_scaled(span: str, factor: str) -> str:
-    """Print an interval times a number.  The engine takes whole factors, if all parts of the product are far from their limits."""
-
-    def printed(span: str, by: str) -> str:
-        parts = " + ".join([f"abs(datepart('{unit}', {span}))" for unit in ("year", "month", "day", "hour")])
-        is_usual = f"{by} = trunc({by}) AND abs({by}) * ({parts} + 2) < 2e6"
-        python = f'"py *(interval,float8)"({span}, {by})'
-        return f"CASE WHEN {is_usual} THEN {span} * CAST({by} AS BIGINT) WHEN {span} IS NOT NULL AND {by} IS NOT NULL THEN {python} END"
-
-    return once(printed, span, factor)
-
-
 def _define_times() -> None:
     _define_commutative("date, int4", "date", _check_date_range("({0} + {1})"), lambda day, count: check_date(day + count))
     define("-(date, int4) -> date", engine=_check_date_range("({0} - {1})"), evaluate=lambda day, count: check_date(day - count))
@@ -322,13 +304,8 @@ def _define_times() -> None:
         evaluate=lambda left, right: _add_intervals(left, _negate_interval(right)),
     )
     define("neg(interval) -> interval", engine="(-{0})", evaluate=_negate_interval)
-    define("*(interval, float8) -> interval", engine="{udf}", evaluate=scale_interval, usual=_engine_scaled)
-    define(
-        "*(float8, interval) -> interval",
-        engine="{udf}",
-        evaluate=lambda by, span: scale_interval(span, by),
-        usual=lambda by, span: _engine_scaled(span, by),
-    )
+    define("*(interval, float8) -> interval", engine="{udf}", evaluate=scale_interval)
+    define("*(float8, interval) -> interval", engine="{udf}", evaluate=lambda by, span: scale_interval(span, by))
     define("/(interval, float8) -> interval", engine="{udf}", evaluate=divide_interval)
 
 
@@ -336,8 +313,7 @@ def _define_commutative(pair: str, result: str, engine: str, evaluate: Callable[
     """Define an addition for both orders of its operands."""
     left, right = pair.split(", ")
     define(f"+({pair}) -> {result}", engine=engine, evaluate=evaluate)
-    swapped = engine.replace("{0}", "{x}").replace("{1}", "{0}").replace("{x}", "{1}")
-    define(f"+({right}, {left}) -> {result}", engine=swapped, evaluate=lambda a, b: evaluate(b, a))
+    define(f"+({right}, {left}) -> {result}", engine=engine.format("{1}", "{0}"), evaluate=lambda a, b: evaluate(b, a))
 
 
 def _define_strings() -> None:

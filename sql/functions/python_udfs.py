@@ -13,7 +13,6 @@ Invariants:
 Not here: registering UDFs with the engine, and converting arrays (`dsdb.sql.duckdb.engine.python_functions`).
 """
 
-import re
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
@@ -21,8 +20,6 @@ import msgspec
 
 from dsdb.sql.types.sql_type import UUID, SqlType
 
-UDF_CALLS = re.compile(r'"(py [^"]+)"\(')
-"""Matches the call of a UDF in the engine's SQL."""
 ColumnFunction: TypeAlias = Callable[..., Any]
 """Computes a function for many rows at once: Arrow arrays → an Arrow array.  It never raises.  It returns None for arguments that it does
 not handle, or that are wrong; the function on datums then takes them one by one."""

@@ -27,11 +27,12 @@ import msgspec
 from dsdb.sql.errors import AmbiguousFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
-from dsdb.sql.functions.python_udfs import UDF_CALLS, ColumnFunction, define_udf
+from dsdb.sql.functions.python_udfs import ColumnFunction, define_udf
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, SUBTYPE, family_of_call, range_code, type_in_family
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
 from dsdb.sql.functions.short_decimals import ShortRule
 from dsdb.sql.functions.working_memory import with_working_memory
+from dsdb.sql.types.engine_operands import EngineRule
 from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 
 TYPE_CODES: Mapping[str, TypeName] = {each.entry.name: name for name, each in sorted(DEFINITIONS.items()) if not each.is_generic}
@@ -66,8 +67,6 @@ class Volatility(enum.Enum):
 
 ResultRule = Callable[[Sequence[SqlType], Sequence[Any]], SqlType]
 """(argument types, values of the arguments or NOT_CONSTANT) → result type."""
-EngineRule = Callable[[Sequence[str], Sequence[SqlType], SqlType], str]
-"""(printed arguments, their types, result type) → engine SQL."""
 Fold = Callable[[Sequence[Sequence[Any]]], Any]
 """The arguments of an aggregate for each row of a group → its value."""
 FoldMaker = Callable[[Sequence[SqlType], SqlType], Fold]
@@ -79,9 +78,8 @@ NOT_CONSTANT = object()
 class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """A function or operator for one list of argument types.
 
-    engine: its SQL, as a template or a function that returns it, or None if queries cannot call it.  In a template {0}, {1}, … are the
-    arguments, {all} is the whole list, and {udf} is a call of `evaluate` as a Python UDF; for the fields of aggregates see `aggregates`.
-    The template {python} calls `evaluate` for any types, which is slower (`rows.engine`).
+    engine: its SQL, as a format string or a rule (`PrintedCall.printed`); None if the engine lacks it.  In a format string, {udf} is
+    a call of `evaluate` as a Python UDF.  The template {python} calls `evaluate` for any types, which is slower (`rows.engine`).
     evaluate: the Python function.  typed: `evaluate` instead returns the function for (argument types, result type).
     result_rule: determines the precision of a numeric result.
     """
@@ -116,8 +114,10 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """Computes `evaluate` for many rows at once.  Without `plain_function`, it also takes a datum in place of all arrays but one."""
     plain_function: str | None = None
     """The engine's function to call if an argument or the result is a DECIMAL without precision; usually `evaluate` as a Python UDF."""
-    usual: Callable[..., str | None] | None = None
-    """Prints faster SQL than `engine` from the printed arguments, or returns None.  It usually needs some of them to be constants."""
+    is_udf: bool = False
+    """Whether its format string is only the call of a Python UDF."""
+    calls_udf: bool = False
+    """Whether its format string calls a Python UDF for some values, or for all."""
     short_rule: ShortRule | None = None
     """Prints the call for the short values among these, so that only the others reach `plain_function` (`short_decimals`)."""
     since: int = 1
@@ -181,7 +181,10 @@ def define(signature: str, **fields: Any) -> None:
         fields["evaluate"] = (lambda types, result: knowing(given(types, result))) if fields.get("typed") else knowing(given)
     if fields.get("evaluate") is not None and not fields.get("typed"):
         fields["evaluate"] = with_working_memory(match[1], arguments, fields["evaluate"])
+    fields["is_udf"] = fields.get("is_udf") or fields.get("engine") == "{udf}"
+    fields["calls_udf"] = fields.get("calls_udf") or fields["is_udf"]
     if isinstance(fields.get("engine"), str) and "{udf}" in fields["engine"]:
+        fields["calls_udf"] = True
         more = ("int8",) if fields.get("reads_catalog") else ("text",) if fields.get("setting") else ()
         types = [type_of_code(code) for code in (*arguments, *more, match[3])]
         shown = f"{match[1]}({','.join(arguments)})"
@@ -207,7 +210,7 @@ def _since(code: str) -> int:
 
 def _reads_lists(overload: Overload) -> bool:
     """Return whether the SQL of a scalar overload takes arrays apart itself."""
-    if overload.evaluate is None or overload.engine is None or (isinstance(overload.engine, str) and UDF_CALLS.match(overload.engine)):
+    if overload.evaluate is None or overload.engine is None or overload.is_udf:
         return False
     return any(code == "anyarray" or code.endswith("[]") for code in overload.arguments)
 

@@ -15,8 +15,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.functions.registry import EngineRule, Volatility, define
+from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.datum import Datum
@@ -81,16 +82,15 @@ def _refuse_beyond_block(_: str) -> bool:
     raise FeatureNotSupportedError(_BEYOND_BLOCK)
 
 
-def _engine_row_id(in_python: EngineRule) -> EngineRule:
-    def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-        if not is_integer_key(types):
-            return in_python(arguments, types, result)
-        return f"('(0,' || CAST(CAST({arguments[0]} AS HUGEINT) + CASE WHEN {arguments[0]} > 0 THEN 0 ELSE {_WRAP} END AS VARCHAR) || ')')"
-
-    return printed
+def _engine_row_id(call: PrintedCall) -> str:
+    of_integer = f"('(0,' || CAST(CAST({{0}} AS HUGEINT) + CASE WHEN {{0}} > 0 THEN 0 ELSE {_WRAP} END AS VARCHAR) || ')')"
+    return call.printed(of_integer if is_integer_key(call.types) else _row_id_in_python)
 
 
-define("ROW_ID(each...) -> tid", engine=_engine_row_id(engine_rule(ROW_ID, strict_maker(_row_id))), evaluate=_row_id, typed=True)
+_row_id_in_python = engine_rule(ROW_ID, strict_maker(_row_id))
+
+
+define("ROW_ID(each...) -> tid", engine=_engine_row_id, evaluate=_row_id, typed=True)
 define("KEY_PART(tid, int4) -> each", engine="{python}", evaluate=_key_part, typed=True)
 define("KEY_PARTS(tid[], int4) -> each", engine="{python}", evaluate=_key_parts, typed=True)
 define(f"{BEYOND_BLOCK} -> bool", engine=f"CAST(error('[0A000] {_BEYOND_BLOCK}') AS BOOLEAN)", evaluate=_refuse_beyond_block)

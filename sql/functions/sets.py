@@ -111,5 +111,7 @@ for _signature, _list, _elements in (
     ("UNPACK_ARRAYS(text) -> text[]", """from_json({0}, '[["VARCHAR"]]')""", _arrays),
     ("ORDINALITY() -> int8", "[]", tuple),
 ):
-    define(_signature, kind=FunctionKind.SET, engine=_list, elements=_elements)
-define("UNNEST(anyarray) -> any", kind=FunctionKind.SET, engine="{0}", any_shape=lambda given, *_: after_header(given[0]), elements=tuple)
+    define(_signature, kind=FunctionKind.SET, engine=_list, elements=_elements, is_udf=_elements in (_decimals, _zoned_moments))
+define(
+    "UNNEST(anyarray) -> any", kind=FunctionKind.SET, engine="{0}", any_shape=lambda call: after_header(call.operands[0]), elements=tuple
+)

@@ -1,4 +1,4 @@
-"""Prints arithmetic on plain DECIMALs so that the engine computes the usual values itself.
+"""Prints arithmetic on plain DECIMALs so that the engine computes short values itself.
 
 A plain DECIMAL is text in the engine (`decimals`).  Its *short form* is one BIGINT, 16 × digits + scale, with up to 15 digits and a scale
 of up to 12.  It is NULL for longer values and for those that are not finite.  Macros compute with short forms:
@@ -14,11 +14,13 @@ Invariants:
 Not here: the Python functions for many long values at once (`decimal_columns`).
 """
 
-import re
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, Self, TypeAlias
+from decimal import Decimal
+from typing import NamedTuple, TypeAlias
 
-from dsdb.sql.types.engine_operands import literal_of
+from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.engine_operands import Operand, constant_operand, value_of_operand
+from dsdb.sql.types.sql_type import NUMERIC
 
 DIGITS_MAX = 15
 SCALE_MAX = 12
@@ -26,9 +28,6 @@ REPEATED_CHARS_MAX = 2_000
 """Longest operand that gets a short form.  That repeats the operand, so nested ones would grow exponentially."""
 DIVIDE = '"py plain /(numeric,numeric)"'
 """The engine's function for quotients, which have 16 digits or more, and so no short form."""
-_LITERAL = re.compile(r"(-?[0-9]{1,15})(?:\.([0-9]{1,12}))?")
-_CONSTANT = re.compile(r"CAST\('(-?[0-9.]+)' AS (?:SMALLINT|INTEGER|BIGINT|DECIMAL\([0-9,]+\))\)")
-"""Matches a printed integer or DECIMAL(p, s)."""
 _POWERS = ", ".join([f"1e{power}" for power in range(SCALE_MAX + 1)])
 
 SHORT_MACROS = (
@@ -98,40 +97,51 @@ class Forms(NamedTuple):
         return f"CASE WHEN {tests} THEN {exact} END" if tests else exact
 
 
-class PlainText(str):
-    """The printed text of a plain DECIMAL, which also knows its other forms.  Code that treats it as any `str` is right, only slower."""
+class PlainDecimal(Operand):
+    """The SQL of a plain DECIMAL as a text, which also knows its other forms."""
 
-    __slots__ = ("forms",)
     forms: Forms
 
-    @classmethod
-    def of(cls, text: str, forms: Forms) -> Self:
-        """Attach the forms to a text."""
-        made = cls(text)
-        made.forms = forms
-        return made
+
+def _with_forms(text: str, forms: Forms) -> PlainDecimal:
+    return PlainDecimal.of(text, NUMERIC, forms=forms)
+
+
+def long_decimal(text: str) -> PlainDecimal:
+    """Note that the values of a plain DECIMAL are rarely short."""
+    return _with_forms(text, Forms(None, text, (text,)))
+
+
+def scale_of(value: Decimal) -> int:
+    """Return the number of digits after the point."""
+    # The difference is a zero with the value's exponent.  `as_tuple` takes several times as long.
+    exponent = EXACT.subtract(value, value).adjusted() if value.is_finite() else 0
+    return -exponent if exponent < 0 else 0
 
 
 def forms_of(text: str) -> Forms:
     """Return the forms of a printed plain DECIMAL."""
-    if isinstance(text, PlainText):
+    if isinstance(text, PlainDecimal):
         return text.forms
-    if (literal := literal_of(text)) is None:
-        can_be_short = len(text) <= REPEATED_CHARS_MAX and not text.startswith(DIVIDE)
-        return Forms(f"short_of({text})" if can_be_short else None, text, (text,))
-    found = _LITERAL.fullmatch(literal)
-    if found is None or abs(digits := int(found[1] + (found[2] or ""))) >= 10**DIGITS_MAX:
-        return Forms(None, text, ())
-    return Forms(f"CAST({16 * digits + len(found[2] or '')} AS BIGINT)", text, ())
+    if (value := value_of_operand(text)) is None:
+        return Forms(f"short_of({text})" if len(text) <= REPEATED_CHARS_MAX else None, text, (text,))
+    if (
+        isinstance(value, Decimal)
+        and value.is_finite()
+        and (scale := scale_of(value)) <= SCALE_MAX
+        and value.adjusted() + scale < DIGITS_MAX
+    ):
+        return Forms(f"CAST({16 * int(EXACT.scaleb(value, scale)) + scale} AS BIGINT)", text, ())
+    return Forms(None, text, ())
 
 
 def of_fixed(text: str, number: str, scale: int) -> str:
     """Print an integer or a DECIMAL(p, s) as a plain DECIMAL.  text: its cast to text."""
-    if (constant := _CONSTANT.fullmatch(number)) is not None and len(constant[1].partition(".")[2]) == scale:
-        return f"'{constant[1]}'"
+    if isinstance(value := value_of_operand(number), int | Decimal) and scale_of(Decimal(value)) == scale:
+        return constant_operand(Decimal(value), NUMERIC)
     if scale > SCALE_MAX or len(number) > REPEATED_CHARS_MAX:
         return text
-    return PlainText.of(text, Forms(_short_of_fixed(number, scale), text, (number,)))
+    return _with_forms(text, Forms(_short_of_fixed(number, scale), text, (number,)))
 
 
 def _short_of_fixed(number: str, scale: int) -> str:
@@ -148,11 +158,11 @@ def engine_plain_call(function: str, rule: ShortRule | None, arguments: Sequence
     operands = tuple([operand for forms in given for operand in forms.operands])
     if (short := None if rule is None else rule(arguments)) is not None:
         forms = Forms(short, f"{function}({', '.join([each.exact for each in given])})", operands)
-        return PlainText.of(f"coalesce(short_text({short}), {forms.otherwise(forms.exact)})", forms)
+        return _with_forms(f"coalesce(short_text({short}), {forms.otherwise(forms.exact)})", forms)
     text = f"{function}({', '.join(arguments)})"
     if function == DIVIDE and len(shorts := tuple([each.short for each in given if each.short])) == 2:
-        return PlainText.of(text, Forms(None, text, operands, shorts))
-    return PlainText.of(text, Forms(None, text, (text,)))
+        return _with_forms(text, Forms(None, text, operands, shorts))
+    return long_decimal(text)
 
 
 def by_template(template: str) -> ShortRule:
@@ -169,9 +179,8 @@ def by_rounding(function: str) -> ShortRule:
     """Return the rule for round, trunc, ceil or floor.  A second argument gives the scale."""
 
     def rule(arguments: Sequence[str]) -> str | None:
-        given = _CONSTANT.fullmatch(arguments[1]) if len(arguments) > 1 else None
-        scale, forms = 0 if given is None else int(given[1]), forms_of(arguments[0])
-        if (given is None and len(arguments) > 1) or not 0 <= scale <= SCALE_MAX:
+        scale, forms = value_of_operand(arguments[1]) if len(arguments) > 1 else 0, forms_of(arguments[0])
+        if not isinstance(scale, int) or not 0 <= scale <= SCALE_MAX:
             return None
         if forms.divided:
             return _rounded_quotient(function, scale, *forms.divided)

@@ -18,7 +18,7 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.general import engine_row_key, ordered_bytes
 from dsdb.sql.types.builtin.documents import collated_key
 from dsdb.sql.types.collation import collation_key
-from dsdb.sql.types.engine_operands import once
+from dsdb.sql.types.engine_operands import PrintedCall, once
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DEFINITIONS, TEXT, SqlType
 
 _KEY_UDFS = {
@@ -37,14 +37,15 @@ def engine_sort_key(text: str, type_: SqlType) -> str:
         return engine_array_key(text, lambda items: engine_item_keys(items, element))
     if not type_.has_sort_key:
         return text
-    return engine_key(text) if type_.is_numeric else _engine_bytes([text], [type_], BYTEA)
+    return engine_key(text) if type_.is_numeric else _engine_bytes(PrintedCall.of([text], [type_], BYTEA))
 
 
-def _engine_bytes(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    if (printed := types[0].definition.engine_key(arguments[0], types[0])) is not None:
+def _engine_bytes(call: PrintedCall) -> str:
+    [value] = call.operands
+    if (printed := value.type.definition.engine_key(value, value.type)) is not None:
         return printed
-    udf = _KEY_UDFS.get(types[0].name)
-    return engine_row_key(arguments, types, result) if udf is None else f"{udf}({arguments[0]})"
+    udf = _KEY_UDFS.get(value.type.name)
+    return engine_row_key(call) if udf is None else f"{udf}({value})"
 
 
 def _bytes(types: Sequence[SqlType], result: SqlType) -> Callable[[Any], bytes]:

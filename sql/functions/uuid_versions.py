@@ -67,10 +67,18 @@ def _timestamp(value: bytes) -> int | None:
 
 _DRAWN = {"volatility": Volatility.VOLATILE, "since": 4}
 define("uuidv4() -> uuid", engine="uuid()", evaluate=recorded("gen_random_uuid", random_uuid), never_null=True, **_DRAWN)
-define("uuidv7() -> uuid", engine=define_volatile_udf("uuid 7", [], UUID, _of_time), evaluate=_recorded_of_time, never_null=True, **_DRAWN)
+define(
+    "uuidv7() -> uuid",
+    engine=define_volatile_udf("uuid 7", [], UUID, _of_time),
+    is_udf=True,
+    evaluate=_recorded_of_time,
+    never_null=True,
+    **_DRAWN,
+)
 define(
     "uuidv7(interval) -> uuid",
     engine=define_volatile_udf("shifted uuid 7", [INTERVAL], UUID, _of_time),
+    is_udf=True,
     evaluate=_recorded_of_time,
     **_DRAWN,
 )

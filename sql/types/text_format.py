@@ -1,4 +1,4 @@
-"""Parses and formats the text form of all types, as Postgres does, and prints values for the engine.
+"""Parses and formats the text form of all types, as Postgres does.
 
 Invariants:
 - `parse_text(format_text(x, t), t) == x` for every value x of type t (floats by value, decimals with their spelling).
@@ -39,9 +39,3 @@ def text_writer(type_: SqlType, formats: Formats = DEFAULT_FORMATS) -> Callable[
     """Return the function that does what `format_text` does, for one type and in a session's formats."""
     definition = DEFINITIONS[type_.name]
     return (None if formats == DEFAULT_FORMATS else definition.writer_in(type_, formats)) or definition.writer(type_)
-
-
-def render_constant(value: Datum, type_: SqlType) -> str:
-    """Print a constant with its type, for the engine."""
-    definition = DEFINITIONS[type_.name]
-    return f"CAST(NULL AS {definition.engine_type(type_)})" if value is None else definition.engine_constant(value, type_)

@@ -24,11 +24,11 @@ from duckdb.func import FunctionNullHandling, PythonUDFType
 
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.casts import engine_type
+from dsdb.sql.duckdb.jsonb import JSON_MACROS
 from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.arrays.engine import ARRAY_MACROS
 from dsdb.sql.functions.decimals import ENGINE_MACROS
-from dsdb.sql.functions.json.engine import JSON_MACROS
-from dsdb.sql.functions.python_udfs import PYTHON_UDFS, UDF_CALLS, PythonUdf
+from dsdb.sql.functions.python_udfs import PYTHON_UDFS, PythonUdf
 from dsdb.sql.resources.memory_budget import ACCOUNT, Account, Holding
 from dsdb.sql.resources.stoppable_work import StoppableWork, WorkStopped
 from dsdb.sql.types.builtin.times import TIME_MACROS
@@ -47,12 +47,18 @@ ITEM_BYTES = 8
 
 _ENGINE_BOOL = pa.bool8()
 _MACROS = (*ENGINE_MACROS, *ARRAY_MACROS, *TIME_MACROS, *JSON_MACROS)
+_UDF_CALLS = re.compile(r'"(py [^"]+)"\(')
 _MACRO_CALLS = re.compile(rf"\b(invoke|{'|'.join(macro.partition('(')[0] for macro in _MACROS)})\(")
+
+
+def udfs_in(sql: str) -> frozenset[str]:
+    """Return the names of the UDFs that a query calls.  A stage from another node has only its text."""
+    return frozenset(_UDF_CALLS.findall(sql))
 
 
 def calls_functions(sql: str) -> bool:
     """Say whether a text calls functions that dsdb defines in the engine.  Older versions may lack them."""
-    return UDF_CALLS.search(sql) is not None or _MACRO_CALLS.search(sql) is not None
+    return _UDF_CALLS.search(sql) is not None or _MACRO_CALLS.search(sql) is not None
 
 
 class UdfError(Exception):
@@ -83,7 +89,7 @@ class EngineFunctions:
 
     def prepare(self, sql: str) -> int:
         """Register the functions that a query calls, unless they are known.  Return its number, for `end`."""
-        query = _Query(next(self._numbers), frozenset(UDF_CALLS.findall(sql)), ACCOUNT.get())
+        query = _Query(next(self._numbers), udfs_in(sql), ACCOUNT.get())
         self._register(sorted(query.names))
         self._queries[query.number] = query
         return query.number

@@ -22,10 +22,10 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.duckdb.engine.python_functions import udfs_in
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.errors import SqlError
-from dsdb.sql.functions.python_udfs import UDF_CALLS
 from dsdb.sql.ir.evaluate import compile_row, is_evaluable
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.engine.join_keys import KeyEdge
@@ -130,7 +130,7 @@ async def _keys(leaf: LeafPlan, rows: pa.Table, columns: Sequence[str], paramete
             return view_sql(leaf, parameters, selected=SELECTED if SELECTED in rows.column_names else None), large_values
 
     sql, large_values = await run_in_thread_if_heavy(printed)
-    if functions_in(sql) or UDF_CALLS.search(sql):
+    if functions_in(sql) or udfs_in(sql):
         return rows
     try:
         if rows.num_rows <= FEW_ROWS_MAX and all(map(is_evaluable, leaf.filters)):

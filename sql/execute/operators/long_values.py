@@ -9,7 +9,6 @@ from contextlib import closing
 from typing import Any, TypeAlias
 
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
-from dsdb.sql.functions.python_udfs import UDF_CALLS
 from dsdb.sql.functions.texts.patterns.translation import may_be_slow
 from dsdb.sql.functions.texts.regex import takes_pattern
 from dsdb.sql.ir.relational import own_nodes
@@ -37,7 +36,7 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
     """Compile the test for some scalars; None if they only call functions that are quick at any length."""
     calls = [node for node in own_nodes(*scalars) if isinstance(node, Call)]
     # The engine lacks the functions that are written in Python, and calls them too.
-    slow = [node for node in calls if node.overload.name in LENGTHENING or UDF_CALLS.search(str(node.overload.engine))]
+    slow = [node for node in calls if node.overload.name in LENGTHENING or node.overload.calls_udf]
     patterns = [part for node in calls if takes_pattern(node.overload.name) for part in own_nodes(*node.arguments[1:2])]
     if any(isinstance(part, Constant) and _backtracks(part.value) for part in patterns):
         return lambda rows, values: True

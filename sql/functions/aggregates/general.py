@@ -1,7 +1,6 @@
 """Aggregate and window functions: their types, their SQL for the engine, and their folds for the row executor.
 
-In the SQL `{d}` stands for DISTINCT, `{o}` for an ORDER BY inside the call, `{c}` for FILTER and OVER after the call, and `{t}` for the
-engine's type of the result.
+In the SQL `{d}` stands for DISTINCT, `{o}` for an ORDER BY inside the call, and `{c}` for FILTER and OVER after the call.
 
 Invariants:
 - sum() of integers has a wider type (int → bigint, bigint → numeric) and is checked for overflow.  avg() of integers and decimals divides
@@ -11,7 +10,6 @@ Not here: variances and regressions (`statistics`).
 """
 
 import operator
-from collections.abc import Callable, Sequence
 
 from dsdb.sql.errors import NthValueError
 from dsdb.sql.functions import decimals, folds
@@ -19,7 +17,8 @@ from dsdb.sql.functions.operators import divide_interval
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.functions.sort_keys import engine_extreme
-from dsdb.sql.types.sql_type import BIGINT, INTERVAL, SqlType
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
+from dsdb.sql.types.sql_type import BIGINT, INTERVAL
 from dsdb.storage.datum import INT64_MAX
 
 
@@ -31,16 +30,17 @@ def _window(signature: str, engine: str, **fields: object) -> None:
     define(signature, engine=engine, kind=FunctionKind.WINDOW, strict=False, **fields)
 
 
-def _total(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
-    return decimals.engine_sum(f"{{d}}{arguments[0]}", types[0], "{c}")
+def _total(call: PrintedCall) -> str:
+    """Print sum() of a DECIMAL(p, s).  `dsdb.sql.duckdb.printer` prints it and avg() for a plain DECIMAL."""
+    return decimals.engine_sum(call.distinct + call.operands[0], call.operands[0].type, call.clause)
 
 
-_AVERAGE = decimals.engine_quotient("CAST(sum({d}{0}){c} AS VARCHAR)", "count({d}{0}){c}")
-"""This and `_total` are for integers and DECIMAL(p, s).  `dsdb.sql.duckdb.printer` prints both for a plain DECIMAL."""
+def _average(call: PrintedCall) -> str:
+    return decimals.engine_quotient(call.printed("CAST(sum({d}{0}){c} AS VARCHAR)"), call.printed("count({d}{0}){c}"))
 
 
-def _extreme(name: str) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
-    return lambda arguments, types, _: engine_extreme(name, arguments[0], types[0], "{c}")
+def _extreme(name: str) -> EngineRule:
+    return lambda call: engine_extreme(name, call.operands[0], call.operands[0].type, call.clause)
 
 
 _MONTHS = "(datepart('year', {0}) * 12 + datepart('month', {0}))"
@@ -69,7 +69,7 @@ def _define_sums() -> None:
     engine = f"{_INTERVAL_AVERAGE}({', '.join(_TOTALS)}, count({{0}}){{c}})"
     _aggregate("avg(interval) -> interval since=2", engine, fold=folds.average)
     for code in ("int2", "int4", "int8", "numeric"):
-        _aggregate(f"avg({code}) -> numeric", _AVERAGE, result_rule=decimals.plain_type, fold=folds.average)
+        _aggregate(f"avg({code}) -> numeric", _average, result_rule=decimals.plain_type, fold=folds.average)
     for code in ("float4", "float8"):
         _aggregate(f"avg({code}) -> float8", "avg({d}{0}){c}", fold=folds.average)
     for name, choose in (("min", min), ("max", max)):

@@ -10,8 +10,8 @@ from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.functions.arrays.building import engine_collected
 from dsdb.sql.functions.operators import scale_interval
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
+from dsdb.sql.types.engine_operands import PrintedCall, render_constant
 from dsdb.sql.types.sql_type import DOUBLE, INT, INTERVAL, SqlType, array_of
-from dsdb.sql.types.text_format import render_constant
 from dsdb.storage.arrays import Array, map_items
 from dsdb.storage.datum import Interval
 
@@ -39,7 +39,7 @@ def engine_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str
     if type_.plain == INTERVAL and ENGINE_NAMES[name] == "percentile_cont":
         types = [array_of(DOUBLE), array_of(INTERVAL)] if name.isupper() else [DOUBLE, array_of(INTERVAL)]
         values = f"list({value} ORDER BY {key} {direction}){clause}"
-        return _engine_interpolated([fractions, values], types, array_of(INTERVAL) if name.isupper() else INTERVAL)
+        return _engine_interpolated(PrintedCall.of([fractions, values], types, array_of(INTERVAL) if name.isupper() else INTERVAL))
     if key == value:
         return f"{ENGINE_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"
     if name == "mode":
@@ -59,7 +59,7 @@ def engine_percentiles(name: str, fractions: Array, ordered: OrderedValues, resu
     if present and present == fractions:
         return found
     places = render_constant(map_items(present.index, fractions), array_of(INT))
-    return _engine_picked([found, places], [result, array_of(INT)], result)
+    return _engine_picked(PrintedCall.of([found, places], [result, array_of(INT)], result))
 
 
 def _picked(values: Array, places: Array) -> Array:

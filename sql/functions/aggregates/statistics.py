@@ -11,12 +11,12 @@ Not here: the fields of the SQL templates (`general`), merging the results of se
 """
 
 import math
-from collections.abc import Sequence
 from fractions import Fraction
 
 from dsdb.sql.functions.decimals import precision_and_scale
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import DOUBLE, TEXT, SqlType, TypeName
 
 SPREADS = {"stddev": "stddev_samp", "variance": "var_samp", **{name: name for name in ("stddev_samp", "stddev_pop", "var_samp", "var_pop")}}
@@ -30,14 +30,15 @@ def is_exact_spread(type_: SqlType) -> bool:
     return type_.is_integer or (type_.name is TypeName.DECIMAL and (type_.precision or math.inf) <= _UNITS_DIGITS_MAX)
 
 
-def _engine_moments(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
+def _engine_moments(call: PrintedCall) -> str:
     """Print the scale, count, sum and sum of squares as one text.  The squares are summed by halves of 32 bits, so none overflows."""
-    scale = precision_and_scale(types[0])[1] if types[0].name is TypeName.DECIMAL else 0
-    units = f"CAST({f'CAST({arguments[0]} AS DECIMAL(38,{scale})) * {10**scale}' if scale else arguments[0]} AS BIGINT)"
+    [value] = call.operands
+    scale = precision_and_scale(value.type)[1] if value.type.name is TypeName.DECIMAL else 0
+    units = f"CAST({f'CAST({value} AS DECIMAL(38,{scale})) * {10**scale}' if scale else value} AS BIGINT)"
     high, low = f"({units} >> 32)", f"({units} & {2**32 - 1})"
     terms = (units, f"{high} * {high}", f"{high} * {low}", f"CAST({low} AS UBIGINT) * CAST({low} AS UBIGINT)")
-    sums = [f"sum({term}){{c}}" for term in terms]
-    return "(" + " || ' ' || ".join([str(scale), f"count({units}){{c}}", *sums]) + " || ' ')"
+    sums = [f"sum({term}){call.clause}" for term in terms]
+    return "(" + " || ' ' || ".join([str(scale), f"count({units}){call.clause}", *sums]) + " || ' ')"
 
 
 def _spread(moments: str, name: str) -> float | None:
@@ -71,7 +72,7 @@ def _define_spreads() -> None:
         define(f"{name}(float8) -> float8", engine=f"({engine}({{d}}{_finite('{0}')}){{c}} + sum({{0}} - {{0}}){{c}})", **fields)
         define(
             f"EXACT_{name.upper()}(each) -> float8",
-            engine=lambda *call, name=name: engine_exact_spread(name, _engine_moments(*call)),
+            engine=lambda call, name=name: engine_exact_spread(name, _engine_moments(call)),
             **fields,
         )
 

@@ -13,15 +13,12 @@ from dsdb.sql.functions.registry import Fold, FunctionKind, define
 from dsdb.sql.functions.result_length import check_items
 from dsdb.sql.functions.rows.engine import engine_list_rule
 from dsdb.sql.types.array_format import check_shape
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.json_text import canonical_numbers
 from dsdb.sql.types.sql_type import JSONB, SqlType
 from dsdb.storage.arrays import Array, Numbers, ShapedArray, firsts_of, lengths_of, make_array, map_items, shaped_like
 
 # ---- Of items -----------------------------------------------------------------------------------------------------------------------
-
-
-def _engine_made(arguments: Sequence[str], _: Types, __: SqlType) -> str:
-    return f"[{', '.join(arguments)}]"
 
 
 def _filled(item: Any, *shape: Array | None) -> Array:
@@ -42,7 +39,7 @@ def _filled(item: Any, *shape: Array | None) -> Array:
     return make_array([item] * int(count), lengths, firsts)
 
 
-define("ARRAY(any...) -> anyarray", engine=_engine_made, evaluate=lambda *items: items, strict=False, never_null=True)
+define("ARRAY(any...) -> anyarray", engine="[{all}]", evaluate=lambda *items: items, strict=False, never_null=True)
 for _more in ("", ", int4[]"):
     define(f"array_fill(any, int4[]{_more}) -> anyarray", engine="{python}", evaluate=_filled, strict=False, never_null=True, since=3)
 
@@ -140,9 +137,9 @@ def _removed(types: Types, _: SqlType) -> Callable[..., Any]:
     return evaluate
 
 
-def _engine_removed(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-    items, gone = arguments
-    return f"list_filter({items}, lambda i: {engine_keys('i', types[1])} IS DISTINCT FROM {engine_keys(gone, types[1])})"
+def _engine_removed(call: PrintedCall) -> str:
+    items, gone = call.operands
+    return f"list_filter({items}, lambda i: {engine_keys('i', call.types[1])} IS DISTINCT FROM {engine_keys(gone, call.types[1])})"
 
 
 def _replaced(types: Types, _: SqlType) -> Callable[..., Any]:
@@ -150,9 +147,9 @@ def _replaced(types: Types, _: SqlType) -> Callable[..., Any]:
     return lambda array, old, new: array and shaped_like(array, [new if key(item) == key(old) else item for item in array])
 
 
-def _engine_replaced(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-    items, old, new = arguments
-    is_old = f"{engine_keys('i', types[1])} IS NOT DISTINCT FROM {engine_keys(old, types[1])}"
+def _engine_replaced(call: PrintedCall) -> str:
+    items, old, new = call.operands
+    is_old = f"{engine_keys('i', call.types[1])} IS NOT DISTINCT FROM {engine_keys(old, call.types[1])}"
     return f"list_transform({items}, lambda i: CASE WHEN {is_old} THEN {new} ELSE i END)"
 
 
@@ -165,8 +162,8 @@ def _canonical(types: Types, _: SqlType) -> Callable[[Array], Array]:
     return lambda array: map_items(make, array)
 
 
-def _engine_canonical(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-    return f"list_transform({arguments[0]}, lambda i: {'numeric_canonical' if _has_decimals(types[0]) else _CANONICAL_JSON}(i))"
+def _engine_canonical(call: PrintedCall) -> str:
+    return f"list_transform({call.operands[0]}, lambda i: {'numeric_canonical' if _has_decimals(call.types[0]) else _CANONICAL_JSON}(i))"
 
 
 _CANONICAL_JSON = define_udf("canonical item", [JSONB], JSONB, canonical_numbers)
@@ -185,8 +182,8 @@ def engine_collected(values: str, type_: SqlType) -> str:
     return _engine_accumulated(values, type_, type_) if type_.is_array else values
 
 
-def _engine_aggregate(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-    return engine_collected(f"list({{d}}{arguments[0]}{{o}}){{c}}", types[0])
+def _engine_aggregate(call: PrintedCall) -> str:
+    return engine_collected(call.printed("list({d}{0}{o}){c}"), call.types[0])
 
 
 def _aggregate(types: Types, _: SqlType) -> Fold:

@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.functions.registry import Overload
-from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
+from dsdb.sql.types.sql_type import BIGINT, TEXT
 from dsdb.storage.arrays import Numbers
 from dsdb.storage.encoding.array_header import HEADER_ITEMS_MAX, MARK, Header, header_of_bits
 
@@ -42,15 +42,11 @@ def guarded(arguments: Sequence[str], places: Sequence[int], flat: Printer, any_
     return f"list_extract(list_transform([struct_pack({fields})], lambda given: {body}), 1)"
 
 
-def guarded_call(overload: Overload, arguments: Sequence[str], places: Sequence[int], types: Sequence[SqlType], result: SqlType) -> str:
-    """Do the same for an overload that has `any_shape`."""
-    engine, any_shape = overload.engine or "", overload.any_shape
-    assert any_shape is not None, overload.key
-
-    def flat(given: Sequence[str]) -> str:
-        return engine.format(*given, all=", ".join(given)) if isinstance(engine, str) else engine(given, types, result)
-
-    return guarded(arguments, places, flat, lambda given: any_shape(given, types, result))
+def guarded_call(call: PrintedCall, places: Sequence[int], flat: str | EngineRule, any_shape: EngineRule) -> str:
+    """Do the same for the templates of an overload."""
+    return guarded(
+        call.operands, places, lambda given: call.with_texts(given).printed(flat), lambda given: any_shape(call.with_texts(given))
+    )
 
 
 def engine_items(array: str) -> str:

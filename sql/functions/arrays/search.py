@@ -14,6 +14,7 @@ from dsdb.sql.functions.sort_keys import engine_item_keys, engine_sort_key
 from dsdb.sql.functions.texts.collated_patterns import ilike_in
 from dsdb.sql.functions.texts.regex import matches
 from dsdb.sql.functions.texts.strings import like
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, array_of
 from dsdb.storage.arrays import Array, firsts_of, lengths_of
 
@@ -48,8 +49,8 @@ def _positions(types: Types, _: SqlType) -> Callable[..., Any]:
     return evaluate
 
 
-def _engine_positions(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-    items, wanted = engine_keys(arguments[0], types[0]), engine_keys(arguments[1], types[1])
+def _engine_positions(call: PrintedCall) -> str:
+    items, wanted = map(engine_keys, call.operands[:2], call.types)
     found = f"list_transform({items}, lambda i, n: CASE WHEN i IS NOT DISTINCT FROM {wanted} THEN CAST(n AS INTEGER) END)"
     return f"list_filter({found}, lambda n: n IS NOT NULL)"
 
@@ -65,10 +66,10 @@ def _position(types: Types, result: SqlType) -> Callable[..., Any]:
     return evaluate
 
 
-def _engine_position(arguments: Sequence[str], types: Types, result: SqlType) -> str:
-    found = _engine_positions(arguments[:2], types, result)
-    if len(arguments) > 2:
-        found = f"list_filter({found}, lambda n: n >= {arguments[2]})"
+def _engine_position(call: PrintedCall) -> str:
+    found = _engine_positions(call)
+    if len(call.operands) > 2:
+        found = f"list_filter({found}, lambda n: n >= {call.operands[2]})"
     return f"list_extract({found}, 1)"
 
 
@@ -107,20 +108,20 @@ def _overlaps(types: Types, _: SqlType) -> Callable[[Array, Array], bool]:
     return lambda one, other: not {key(item) for item in one if item is not None}.isdisjoint([key(item) for item in other])
 
 
-def _engine_contains(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-    whole, part = (engine_keys(text, type_) for text, type_ in zip(arguments, types))
+def _engine_contains(call: PrintedCall) -> str:
+    whole, part = map(engine_keys, call.operands, call.types)
     return f"(CASE WHEN {whole} IS NOT NULL THEN list_has_all({whole}, {part}) AND list_count({part}) = len({part}) END)"
 
 
-def _engine_overlaps(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-    one, other = (engine_keys(text, type_) for text, type_ in zip(arguments, types))
+def _engine_overlaps(call: PrintedCall) -> str:
+    one, other = map(engine_keys, call.operands, call.types)
     return f"list_has_any({one}, {other})"
 
 
 define("@>(anyarray, anyarray) -> bool", engine=_engine_contains, evaluate=_contains, typed=True)
 define(
     "<@(anyarray, anyarray) -> bool",
-    engine=lambda arguments, types, result: _engine_contains(arguments[::-1], types[::-1], result),
+    engine=lambda call: _engine_contains(call._replace(operands=call.operands[::-1])),
     evaluate=lambda types, result: lambda part, whole: _contains(types, result)(whole, part),
     typed=True,
 )
@@ -182,11 +183,11 @@ def _quantified(compare: Callable[[Any, Any], bool], *, is_all: bool) -> Callabl
     return make
 
 
-def _engine_quantified(symbol: str, *, is_all: bool) -> Callable[[Sequence[str], Types, SqlType], str]:
+def _engine_quantified(symbol: str, *, is_all: bool) -> EngineRule:
     decisive, other = ("false", "true") if is_all else ("true", "false")
 
-    def printed(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-        value, items = engine_keys(arguments[0], types[0]), engine_keys(arguments[1], types[1])
+    def printed(call: PrintedCall) -> str:
+        value, items = map(engine_keys, call.operands[:2], call.types)
         found = f"list_transform({items}, lambda i: {value} {symbol} i)"
         if symbol == "=" and not is_all:
             is_decided, is_known = f"list_contains({items}, {value})", f"{value} IS NOT NULL AND list_count({items}) = len({items})"
@@ -220,7 +221,7 @@ def _define_patterns() -> None:
         for word in ("ANY", "ALL"):
             evaluate = _quantified(match, is_all=word == "ALL")([TEXT], BOOL)
             udf = define_udf(f"{symbol}{word}(text,text[])", [TEXT, array_of(TEXT)], BOOL, evaluate, strict=False)
-            define(f"{symbol}{word}(any, anyarray) -> bool", engine=udf + "({0}, {1})", evaluate=evaluate, strict=False)
+            define(f"{symbol}{word}(any, anyarray) -> bool", engine=udf + "({0}, {1})", is_udf=True, evaluate=evaluate, strict=False)
 
 
 _define_patterns()

@@ -13,7 +13,7 @@ from dsdb.sql.errors import ArraySubscriptError, NullNotAllowedError
 from dsdb.sql.functions.registry import OVERLOADS, define
 from dsdb.sql.functions.result_length import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.types.array_format import check_shape, text_of_bounds
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.storage.arrays import Array, ShapedArray, firsts_of, lengths_of, make_array
 
 Bounds: TypeAlias = tuple[int, int]
@@ -183,19 +183,19 @@ def _engine_with_slice(items: str, new: str, first: str, last: str, otherwise: s
     )
 
 
-def _in_python(key: str, arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+def _in_python(key: str, call: PrintedCall) -> str:
     rule = OVERLOADS[key].any_shape
     assert rule is not None, key
-    return rule(arguments, types, result)
+    return rule(call)
 
 
-def _engine_item_assignment(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    (items, item, *subscripts), otherwise = arguments, _in_python("WITH_ITEM(anyarray,any,int8...)", arguments, types, result)
+def _engine_item_assignment(call: PrintedCall) -> str:
+    (items, item, *subscripts), otherwise = call.operands, _in_python("WITH_ITEM(anyarray,any,int8...)", call)
     return _engine_with_slice(items, f"[{item}]", subscripts[0], subscripts[0], otherwise) if len(subscripts) == 1 else otherwise
 
 
-def _engine_slice_assignment(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    (items, new, *ends), otherwise = arguments, _in_python("WITH_SLICE(anyarray,anyarray,int8...)", arguments, types, result)
+def _engine_slice_assignment(call: PrintedCall) -> str:
+    (items, new, *ends), otherwise = call.operands, _in_python("WITH_SLICE(anyarray,anyarray,int8...)", call)
     return _engine_with_slice(items, new, ends[0], ends[1], otherwise) if len(ends) == 2 else otherwise
 
 

@@ -9,6 +9,7 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import check_items, check_length
 from dsdb.sql.functions.texts.regex import all_matches, regexp_match, regexp_split
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, VECTORS, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.arrays import Array
@@ -81,16 +82,16 @@ def _without_precision(text: str, type_: SqlType) -> str:
     return f"CAST({text} AS VARCHAR[])" if _item(type_).name is TypeName.DECIMAL else text
 
 
-def _engine_to_string(arguments: Sequence[str], types: Types, _: SqlType) -> str:
-    items, separator, null = (*arguments, "NULL")[:3]
-    return f"{_TO_STRING[_item(types[0]).name]}({_without_precision(items, types[0])}, {separator}, {null})"
+def _engine_to_string(call: PrintedCall) -> str:
+    items, separator, null = (*call.operands, "NULL")[:3]
+    return f"{_TO_STRING[_item(call.types[0]).name]}({_without_precision(items, call.types[0])}, {separator}, {null})"
 
 
 for _signature in ("array_to_string(anyarray, text) -> text", "array_to_string(anyarray, text, text) -> text"):
     define(_signature, engine=_engine_to_string, any_shape=None, evaluate=_to_string, typed=True, strict=False)
 _SPLIT = define_udf("string_to_array(text,text,text)", [TEXT, TEXT, TEXT], array_of(TEXT), _split, strict=False)
-define("string_to_array(text, text) -> text[]", engine=_SPLIT + "({0}, {1}, NULL)", evaluate=_split, strict=False)
-define("string_to_array(text, text, text) -> text[]", engine=_SPLIT + "({all})", evaluate=_split, strict=False)
+define("string_to_array(text, text) -> text[]", engine=_SPLIT + "({0}, {1}, NULL)", is_udf=True, evaluate=_split, strict=False)
+define("string_to_array(text, text, text) -> text[]", engine=_SPLIT + "({all})", is_udf=True, evaluate=_split, strict=False)
 
 
 def _define_patterns_of_text() -> None:
@@ -98,7 +99,7 @@ def _define_patterns_of_text() -> None:
         for arguments in ([TEXT, TEXT], [TEXT, TEXT, TEXT]):
             shown = ", ".join(map(str, arguments))
             udf = define_udf(f"{name}({shown})", arguments, array_of(TEXT), evaluate)
-            define(f"{name}({shown}) -> text[]", engine=udf + "({all})", evaluate=evaluate)
+            define(f"{name}({shown}) -> text[]", engine=udf + "({all})", is_udf=True, evaluate=evaluate)
 
 
 _define_patterns_of_text()

@@ -41,7 +41,7 @@ for _name, _value in _CONSTANTS.items():
     )
 _OF_TIME = define_volatile_udf("uuid of time", [], UUID, _of_time)
 for _name, _engine, _draw in (("v1", _OF_TIME, _of_time), ("v1mc", _OF_TIME, _of_time), ("v4", "uuid()", random_uuid)):
-    _evaluate = recorded(f"uuid_generate_{_name}", _draw)
-    define(f"uuid_generate_{_name}() -> uuid", engine=_engine, evaluate=_evaluate, volatility=Volatility.VOLATILE, never_null=True, since=3)
+    _fields = {"engine": _engine, "is_udf": _draw is _of_time, "evaluate": recorded(f"uuid_generate_{_name}", _draw)}
+    define(f"uuid_generate_{_name}() -> uuid since=3", volatility=Volatility.VOLATILE, never_null=True, **_fields)
 define("uuid_generate_v3(uuid, text) -> uuid", engine="{udf}", evaluate=_of_name_by_md5, since=3)
 define("uuid_generate_v5(uuid, text) -> uuid", engine="{udf}", evaluate=_of_name_by_sha1, since=3)

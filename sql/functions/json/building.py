@@ -5,19 +5,18 @@ Users cannot call the functions in capitals, because function names are folded t
 
 import re
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError
 from dsdb.sql.functions import folds
 from dsdb.sql.functions.casts import CAST_UDFS
 from dsdb.sql.functions.json import access
-from dsdb.sql.functions.json.engine import part, part_as_text, subscript_steps
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, type_of_code
 from dsdb.sql.functions.sort_keys import engine_first_of_keys, engine_sort_key
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.hstore import as_json
+from dsdb.sql.types.engine_operands import PrintedCall, literal_of
 from dsdb.sql.types.json_text import normalised, quoted
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 from dsdb.storage.arrays import Array, lengths_of, nested, shaped_like
@@ -99,28 +98,26 @@ def _key(text: str | None, place: int) -> str:
 
 
 _ARRAY_AGGREGATE = "('[' || string_agg({d}{0}, {1}{o}){c} || ']')"
+_OBJECT_AGGREGATE = "('{{ ' || string_agg({0}, ', '{o}){c} || ' }}')"
 
 
-def distinct_pieces(arguments: Sequence[str], types: Sequence[SqlType]) -> str:
-    """Print the joined pieces of distinct values.  arguments: a piece, the separator, the value, and 'ASC' or 'DESC' with OTHER_NULLS."""
-    piece, separator, value, direction = arguments
-    presence = f"'n': ({value}) IS NOT NULL, " if OTHER_NULLS in direction else ""
-    found = f"list(DISTINCT {{{{{presence}'k': {engine_sort_key(value, types[2])}, 'v': {piece}}}}}){{c}}"
-    ordered = f"{'list_reverse_sort' if 'DESC' in direction else 'list_sort'}({found})"
+def distinct_pieces(call: PrintedCall) -> str:
+    """Print the joined pieces of distinct values.  Operands: a piece, the separator, the value, and 'ASC' or 'DESC' with OTHER_NULLS."""
+    piece, separator, value, direction = call.operands
+    words = literal_of(direction) or ""
+    presence = f"'n': ({value}) IS NOT NULL, " if OTHER_NULLS in words else ""
+    found = f"list(DISTINCT {{{presence}'k': {engine_sort_key(value, value.type)}, 'v': {piece}}}){call.clause}"
+    ordered = f"{'list_reverse_sort' if 'DESC' in words else 'list_sort'}({found})"
     return f"array_to_string({engine_first_of_keys(ordered)}, {separator})"
 
 
-def _distinct_aggregate(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    return _of_type(f"('[' || {distinct_pieces(arguments, types)} || ']')", result)
+def _distinct_aggregate(call: PrintedCall) -> str:
+    return _of_type(f"('[' || {distinct_pieces(call)} || ']')", call.result)
 
 
 def _of_type(text: str, result: SqlType) -> str:
     """Print a JSON text as a value of the result's type."""
     return text if result.name is TypeName.JSON else f"{CAST_UDFS[TypeName.TEXT, TypeName.JSONB]}({text})"
-
-
-def _object_aggregate(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
-    return _of_type(f"('{{{{ ' || string_agg({arguments[0]}, ', '{{o}}){{c}} || ' }}}}')", result)
 
 
 def _enclosing(pattern: str, join: Fold) -> FoldMaker:
@@ -134,7 +131,7 @@ def _enclosing(pattern: str, join: Fold) -> FoldMaker:
 
 
 def _define_pieces() -> None:
-    define("JSON_STRING(text) -> text", engine=_ENGINE_STRING, evaluate=quoted)
+    define("JSON_STRING(text) -> text", engine=_ENGINE_STRING, calls_udf=True, evaluate=quoted)
     engine = f"(CASE WHEN {{0}} IN {_NO_NUMBERS} THEN '\"' || {{0}} || '\"' ELSE {{0}} END)"
     define("JSON_NUMBER(text) -> text", engine=engine, evaluate=_number)
     define("JSON_TIME(text) -> text", engine="{udf}", evaluate=_time)
@@ -147,18 +144,17 @@ def _define_pieces() -> None:
         define(f"json_object(text[]{more}) -> json", engine="{udf}", evaluate=_object)
         define(f"jsonb_object(text[]{more}) -> jsonb", engine="{udf}", evaluate=lambda *arrays: normalised(_object(*arrays)))
     for code in ("json", "jsonb"):
-        usual = partial(part, subscript_steps, is_jsonb=code == "jsonb")
-        define(f"JSON_STEP({code}, text) -> {code}", engine="{udf}", evaluate=access.step, usual=usual)
-        define(f"JSON_AS_TEXT({code}) -> text", engine="{udf}", evaluate=access.as_text, usual=part_as_text if code == "jsonb" else None)
+        define(f"JSON_STEP({code}, text) -> {code}", engine="{udf}", evaluate=access.step)
+        define(f"JSON_AS_TEXT({code}) -> text", engine="{udf}", evaluate=access.as_text)
 
 
 def _define_aggregates() -> None:
     of_items, of_members = _enclosing("[%s]", folds.joined), _enclosing("{ %s }", folds.of_values(", ".join))
     for code in ("json", "jsonb"):
-        array = _of_type(_ARRAY_AGGREGATE, type_of_code(code))
+        array, object_ = [_of_type(each, type_of_code(code)) for each in (_ARRAY_AGGREGATE, _OBJECT_AGGREGATE)]
         define(f"{code}_agg(text, text) -> {code}", engine=array, fold=of_items, kind=FunctionKind.AGGREGATE, strict=False)
         define(f"{code}_agg(text, text, each, text) -> {code}", engine=_distinct_aggregate, kind=FunctionKind.AGGREGATE, strict=False)
-        define(f"{code}_object_agg(text) -> {code}", engine=_object_aggregate, fold=of_members, kind=FunctionKind.AGGREGATE, strict=False)
+        define(f"{code}_object_agg(text) -> {code}", engine=object_, fold=of_members, kind=FunctionKind.AGGREGATE, strict=False)
 
 
 _define_pieces()

@@ -17,8 +17,9 @@ from dsdb.sql.functions.json.building import distinct_pieces
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define, type_of_code
 from dsdb.sql.text.characters import BLANKS
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.json_text import normalised, parse_json
-from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.sql.types.sql_type import TEXT
 
 ITEM, VALUE = "\x01", "\x02"
 _KINDS = {"[": "ARRAY", "{": "OBJECT"}
@@ -72,8 +73,8 @@ def _define_aggregate(name: str, code: str, enclose: Callable[[str], str]) -> No
     engine = udf + "(string_agg({0}, ''{o}){c})"
     define(f"{name}(text) -> {code} since=4", engine=engine, fold=folds.plain(fold), kind=FunctionKind.AGGREGATE, strict=False)
 
-    def of_distinct(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
-        return f"{udf}({distinct_pieces(arguments, types)})"
+    def of_distinct(call: PrintedCall) -> str:
+        return f"{udf}({distinct_pieces(call)})"
 
     if "object" not in name:
         define(f"{name}(text, text, each, text) -> {code} since=4", engine=of_distinct, kind=FunctionKind.AGGREGATE, strict=False)

@@ -1,18 +1,16 @@
 """Registers the functions and operators of JSON and JSONB.
 
-The engine reads parts of JSONB itself, and tests for keys and containment (`engine`).  Python reads the members of JSON, whose objects may
-repeat a key, for many rows at once (`columns`).
+The engine reads parts of JSONB itself, and tests for keys and containment (`dsdb.sql.duckdb.jsonb`).  Python reads the members of
+JSON, whose objects may repeat a key, for many rows at once (`columns`).
 """
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.functions.json import access, editing, engine
+from dsdb.sql.functions.json import access, editing
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.sort_keys import engine_canonical_json
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, normalised, value_of
 from dsdb.sql.types.sql_type import JSONB, TEXT
@@ -32,29 +30,21 @@ def _path_text(text: str, path: access.Path) -> str | None:
 
 # Gateways of released versions send it.
 define_udf("jsonb member as text", [JSONB, TEXT], TEXT, _member_text)
-_TYPE_OF = """invoke(lambda t: CASE t[1] WHEN '{{' THEN 'object' WHEN '[' THEN 'array' WHEN '"' THEN 'string' WHEN 'n' THEN 'null'
-    WHEN 't' THEN 'boolean' WHEN 'f' THEN 'boolean' ELSE CASE WHEN t IS NOT NULL THEN 'number' END END, {0})"""
 
 
 def _define_access() -> None:
-    def of_parts(signature: str, steps_of: engine.StepsOf, evaluate: Callable[..., Any]) -> None:
-        usual = partial(engine.part, steps_of, as_text=signature.endswith("text"), is_jsonb="(jsonb" in signature)
-        define(signature, engine="{udf}", evaluate=evaluate, usual=usual)
-
-    of_parts("JSON_SUBSCRIPT(jsonb, text) -> jsonb", engine.subscript_steps, access.step)
+    define("JSON_SUBSCRIPT(jsonb, text) -> jsonb", engine="{udf}", evaluate=access.step)
     define("JSON_SUBSCRIPT(jsonb, int4) -> jsonb", engine="{udf}", evaluate=lambda text, at: access.step(text, str(at)))
     for code in ("json", "jsonb"):
         element = access.jsonb_element if code == "jsonb" else access.element
-        of_parts(f"->({code}, text) -> {code}", engine.key_steps, access.member)
-        index_steps = engine.index_steps if code == "jsonb" else lambda _: [None]
-        of_parts(f"->({code}, int4) -> {code}", index_steps, element)
-        of_parts(f"->>({code}, text) -> text", engine.key_steps, _member_text)
-        of_parts(f"->>({code}, int4) -> text", index_steps, partial(_element_text, element))
-        of_parts(f"#>({code}, text[]) -> {code}", engine.path_steps, access.at_path)
-        of_parts(f"#>>({code}, text[]) -> text", engine.path_steps, _path_text)
-        usual = _TYPE_OF.format if code == "jsonb" else None
-        define(f"{code}_typeof({code}) -> text", engine="{udf}", evaluate=lambda text: json_typeof(value_of(text)), usual=usual)
-    define("CANONICAL(jsonb) -> jsonb", engine="{udf}", evaluate=canonical_numbers, usual=engine_canonical_json)
+        define(f"->({code}, text) -> {code}", engine="{udf}", evaluate=access.member)
+        define(f"->({code}, int4) -> {code}", engine="{udf}", evaluate=element)
+        define(f"->>({code}, text) -> text", engine="{udf}", evaluate=_member_text)
+        define(f"->>({code}, int4) -> text", engine="{udf}", evaluate=partial(_element_text, element))
+        define(f"#>({code}, text[]) -> {code}", engine="{udf}", evaluate=access.at_path)
+        define(f"#>>({code}, text[]) -> text", engine="{udf}", evaluate=_path_text)
+        define(f"{code}_typeof({code}) -> text", engine="{udf}", evaluate=lambda text: json_typeof(value_of(text)))
+    define("CANONICAL(jsonb) -> jsonb", engine="{udf}", evaluate=canonical_numbers)
 
 
 def _length(text: str) -> int:
@@ -65,19 +55,14 @@ def _length(text: str) -> int:
 
 
 def _define_editing() -> None:
-    define("@>(jsonb, jsonb) -> bool", engine="{udf}", evaluate=editing.contains, usual=engine.contains)
-    define(
-        "<@(jsonb, jsonb) -> bool",
-        engine="{udf}",
-        evaluate=lambda part, whole: editing.contains(whole, part),
-        usual=lambda part, whole: engine.contains(whole, part),
-    )
+    define("@>(jsonb, jsonb) -> bool", engine="{udf}", evaluate=editing.contains)
+    define("<@(jsonb, jsonb) -> bool", engine="{udf}", evaluate=lambda part, whole: editing.contains(whole, part))
     for name in ("?", "jsonb_exists"):
-        define(f"{name}(jsonb, text) -> bool", engine="{udf}", evaluate=editing.has_key, usual=engine.has_key)
+        define(f"{name}(jsonb, text) -> bool", engine="{udf}", evaluate=editing.has_key)
     for name in ("?|", "jsonb_exists_any"):
-        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_any_key, usual=partial(engine.has_keys, "OR"))
+        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_any_key)
     for name in ("?&", "jsonb_exists_all"):
-        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_all_keys, usual=partial(engine.has_keys, "AND"))
+        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_all_keys)
     define("||(jsonb, jsonb) -> jsonb", engine="{udf}", evaluate=editing.joined)
     define("-(jsonb, text) -> jsonb", engine="{udf}", evaluate=editing.without_key)
     define("-(jsonb, int4) -> jsonb", engine="{udf}", evaluate=editing.without_element)
@@ -98,7 +83,7 @@ def _define_editing() -> None:
     )
     define("jsonb_pretty(jsonb) -> text", engine="{udf}", evaluate=lambda text: editing.pretty(value_of(text)))
     for code in ("json", "jsonb"):
-        define(f"{code}_array_length({code}) -> int4", engine="{udf}", evaluate=_length, usual=engine.length if code == "jsonb" else None)
+        define(f"{code}_array_length({code}) -> int4", engine="{udf}", evaluate=_length)
 
 
 _define_access()

@@ -19,6 +19,7 @@ from dsdb.sql.functions.operators import checked_float, checked_integer, integer
 from dsdb.sql.functions.registry import NOT_CONSTANT, define
 from dsdb.sql.functions.short_decimals import by_rounding, by_template
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
 
 
@@ -109,11 +110,11 @@ def _round_to(mode: str) -> Callable[[Decimal, int], Decimal]:
     return evaluate
 
 
-def _engine_round(function: str) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
-    def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+def _engine_round(function: str) -> EngineRule:
+    def printed(call: PrintedCall) -> str:
         # Rounding to more digits than the argument has changes nothing.  The cast adds the zeros.
-        digits = f"least({arguments[1]}, {decimals.precision_and_scale(types[0])[1]})"
-        return f"CAST({function}({arguments[0]}, {digits}) AS {decimals.engine_name(result)})"
+        digits = f"least({call.operands[1]}, {decimals.precision_and_scale(call.types[0])[1]})"
+        return f"CAST({function}({call.operands[0]}, {digits}) AS {decimals.engine_name(call.result)})"
 
     return printed
 
@@ -196,12 +197,12 @@ def _whole_quotient(left: Decimal, right: Decimal) -> Decimal:
     return decimals.check_digits(_plain(EXACT.divide_int(left, right)))
 
 
-def _engine_integral(function: str) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
-    def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-        precision, scale = decimals.precision_and_scale(types[0])
+def _engine_integral(function: str) -> EngineRule:
+    def printed(call: PrintedCall) -> str:
+        precision, scale = decimals.precision_and_scale(call.types[0])
         # Add a digit before the point, because 9.5 of DECIMAL(2,1) is rounded up to 10.
         wide = min(precision + 1, decimals.PRECISION_MAX)
-        return f"CAST({function}(CAST({arguments[0]} AS DECIMAL({wide},{scale}))) AS {decimals.engine_name(result)})"
+        return f"CAST({function}(CAST({call.operands[0]} AS DECIMAL({wide},{scale}))) AS {decimals.engine_name(call.result)})"
 
     return printed
 

@@ -1,4 +1,4 @@
-"""The engine's own SQL for the usual conditions on ranges of integers and times, which is many times faster than a call of Python.
+"""Fast paths in the engine's SQL for conditions on ranges of integers and times.  They are many times faster than a call of Python.
 
     r && '[3,7)'   ─▶  coalesce(low(r) < high('[3,7)') AND low('[3,7)') < high(r), <the call of Python>)
 
@@ -6,16 +6,13 @@ A cut (`dsdb.sql.types.ranges.spans`) is a number here: twice its value, and one
 before 1, which Python takes.
 """
 
-import re
 from collections.abc import Sequence
 
-from dsdb.sql.functions.registry import EngineRule
+from dsdb.sql.types.engine_operands import EngineRule, Operand, PrintedCall, once
 from dsdb.sql.types.ranges.values import EMPTY
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Kind
 
-_COMPUTED = re.compile(r'[\w"](?<!CAST)(?<!make_timestamp)\(|SELECT|CASE')
-"""Matches the SQL of operands other than columns, constants and parameters."""
 _INFINITE = 2**80
 _NUMBERS = {Kind.INT: "{}", Kind.DATE: "({} - DATE '1970-01-01')", Kind.TIMESTAMP: "epoch_us({})"}
 _CONDITIONS = {
@@ -31,39 +28,37 @@ _CONDITIONS = {
 _SIDES = {"lower": 0, "upper": 1}
 
 
-def with_own_sql(name: str, python: EngineRule) -> EngineRule:
+def with_fast_path(name: str, python: EngineRule) -> EngineRule:
     """Return the rule of an overload.  python: prints the call of its Python function."""
 
-    def rule(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+    def rule(call: PrintedCall) -> str:
+        types = call.types
         subtype = types[0].subtype or types[-1].subtype
         assert subtype is not None, name
         if subtype.kind not in _NUMBERS or any(type_.ranges or type_.definition.is_multirange for type_ in types):
-            return python(arguments, types, result)
+            return python(call)
         if name == "isempty":
-            return f"({arguments[0]} = '{EMPTY}')"
-        if not any(map(_COMPUTED.search, arguments)):
-            return _own_sql(name, arguments, types, subtype, python(arguments, types, result))
-        # The SQL repeats its operands, so a lambda gets those that are computed.
-        fields = [f"operands.o{place}" for place in range(len(arguments))]
-        packed = ", ".join([f"o{place} := {text}" for place, text in enumerate(arguments)])
-        body = _own_sql(name, fields, types, subtype, python(fields, types, result))
-        return f"(list_transform([struct_pack({packed})], lambda operands: {body})[1])"
+            return f"({call.operands[0]} = '{EMPTY}')"
+
+        def printed(*names: str) -> str:
+            # Constants stay in their places, where the engine computes their cuts only once.
+            left = iter(names)
+            named = call.with_texts([next(left) if each.value is None else each for each in call.operands])
+            return _fast_path(name, named.operands, subtype, python(named))
+
+        return once(printed, *[each for each in call.operands if each.value is None])
 
     return rule if name in (*_CONDITIONS, *_SIDES, "isempty") else python
 
 
-def _own_sql(name: str, arguments: Sequence[str], types: Sequence[SqlType], subtype: SqlType, called: str) -> str:
+def _fast_path(name: str, arguments: Sequence[Operand], subtype: SqlType, called: str) -> str:
     if name in _SIDES:
         bound = f"TRY_CAST({_bound(arguments[0], _SIDES[name])} AS {_stored(subtype)})"
         value = f"CAST({bound} AS {subtype.definition.engine_type(subtype)})"
         return f"(CASE WHEN contains({arguments[0]}, 'BC') THEN {called} ELSE {value} END)"
-    cuts = {
-        f"{end}{place}": _cut(text, type_, subtype, side)
-        for place, (text, type_) in enumerate(zip(arguments, types))
-        for side, end in enumerate(("low", "high"))
-    }
+    cuts = {f"{end}{at}": _cut(each, subtype, side) for at, each in enumerate(arguments) for side, end in enumerate(("low", "high"))}
     is_present = " AND ".join([f"{each} IS NOT NULL" for each in arguments])
-    is_empty = [f"{text} = '{EMPTY}'" if type_.subtype else "false" for text, type_ in zip(arguments, types)]
+    is_empty = [f"{text} = '{EMPTY}'" if text.type.subtype else "false" for text in arguments]
     for_empty = is_empty[1] if name == "@>" else is_empty[0] if name == "<@" else "false"
     found = f"CASE WHEN {' OR '.join(is_empty)} THEN {for_empty} ELSE coalesce({_CONDITIONS[name].format(**cuts)}, {called}) END"
     return f"(CASE WHEN {is_present} THEN {found} END)"
@@ -82,9 +77,9 @@ def _number(value: str, subtype: SqlType) -> str:
     return f"2 * CAST({_NUMBERS[subtype.kind].format(value)} AS HUGEINT)"
 
 
-def _cut(text: str, type_: SqlType, subtype: SqlType, side: int) -> str:
+def _cut(text: Operand, subtype: SqlType, side: int) -> str:
     """Print the lower or upper cut of a range, or the one before or after a value of the subtype."""
-    if type_.subtype is None:
+    if text.type.subtype is None:
         value = f"CAST({text} AS {_stored(subtype)})"
         number = f"{_number(value, subtype)} + {side}"
         return f"({number})" if subtype.kind is Kind.INT else f"(CASE WHEN isfinite({value}) THEN {number} END)"

@@ -8,11 +8,12 @@ from typing import Any
 
 from dsdb.sql.errors import InvalidDataError, NullNotAllowedError, SqlSyntaxError
 from dsdb.sql.functions.folds import of_values
-from dsdb.sql.functions.ranges.engine import with_own_sql
+from dsdb.sql.functions.ranges.engine import with_fast_path
 from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import Fold, FunctionKind, define
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
 from dsdb.sql.types.builtin.ranges import family_of, forms_of
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.ranges import spans
 from dsdb.sql.types.ranges.spans import Spans
 from dsdb.sql.types.ranges.values import BRACKETS
@@ -36,7 +37,7 @@ def _define(name: str, codes: Sequence[str], result: str, function: Callable[...
         return lambda *values: text(compute(*values))
 
     signature = f"{name}({', '.join(codes)}) -> {result}"
-    define(signature, engine=with_own_sql(name, engine_rule(signature, strict_maker(make))), evaluate=make, typed=True)
+    define(signature, engine=with_fast_path(name, engine_rule(signature, strict_maker(make))), evaluate=make, typed=True)
 
 
 def _swapped(test: Callable[[Spans, Spans], bool]) -> Callable[[Spans, Spans], bool]:
@@ -144,8 +145,8 @@ def _define_aggregate(name: str, code: str, result: str, combine: Callable[[list
 
     rule = engine_rule(f"{name}({code})", of_list)
 
-    def engine(arguments: Sequence[str], types: Sequence[SqlType], returned: SqlType) -> str:
-        return rule([f"list_distinct(list({arguments[0]}){{c}})"], [array_of(types[0])], returned)
+    def engine(call: PrintedCall) -> str:
+        return rule(PrintedCall.of([call.printed("list_distinct(list({0}){c})")], [array_of(call.types[0])], call.result))
 
     define(f"{name}({code}) -> {result}", kind=FunctionKind.AGGREGATE, strict=False, engine=engine, fold=fold)
 

@@ -1,4 +1,4 @@
-"""Lets the engine call Python functions whose types have no end, as those of rows do.
+"""Lets the engine call polymorphic Python functions, such as those of rows, which cannot have one UDF for each type.
 
     (c).r   ─▶  "py apply to float"('<ROW_FIELD, its types>', [c, "py encode int"(0)])
 
@@ -16,6 +16,7 @@ import msgspec
 
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.types import sql_type
+from dsdb.sql.types.engine_operands import EngineRule
 from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import BYTEA, TEXT, SqlType, array_of
 from dsdb.storage.arrays import Array, map_items
@@ -44,15 +45,11 @@ _CARRIERS = {
 """The type that holds all values of a kind, with its name in the engine."""
 
 
-def engine_rule(name: str, make: Maker) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
+def engine_rule(name: str, make: Maker) -> EngineRule:
     """Register a function under a name, which never changes its meaning.  Return the rule that prints its calls."""
     assert name not in _MAKERS, name
     _MAKERS[name] = make
-
-    def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-        return _applied(name, f"[{', '.join(map(_encoded, arguments, types))}]", types, result)
-
-    return printed
+    return lambda call: _applied(name, f"[{', '.join(map(_encoded, call.operands, call.types))}]", call.types, call.result)
 
 
 def engine_list_rule(name: str, function: Callable[[Sequence[Any]], Any]) -> Callable[[str, SqlType, SqlType], str]:

@@ -4,19 +4,18 @@ Users cannot call the functions with capital names.  The binder chooses them (`d
 """
 
 import operator
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.patterns.classes import folded
 from dsdb.sql.functions.texts.strings import like
-from dsdb.sql.text.names import quoted_text
 from dsdb.sql.text.pattern_letters import ASCII, with_letters
 from dsdb.sql.types.builtin.strings import lower
 from dsdb.sql.types.collation import CODE_POINTS, in_case, is_turkic
-from dsdb.sql.types.engine_operands import literal_of, once
-from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
+from dsdb.sql.types.engine_operands import PrintedCall, constant_operand, literal_of, once
+from dsdb.sql.types.sql_type import BOOL, TEXT
 from dsdb.storage.arrays import Array
 
 _like = like(ignore_case=False)
@@ -32,23 +31,27 @@ def ilike_in(text: str, pattern: str, locale: str) -> bool:
     return _like(_lower_in(text, locale), _lower_in(pattern, locale))
 
 
-def _engine_ilike(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+def _engine_ilike(call: PrintedCall) -> str:
     """Print ILIKE in a locale.  The engine's own is right for texts of ASCII, unless the locale is Turkic."""
-    locale = literal_of(arguments[2])
+    locale = literal_of(call.operands[2])
     if locale is None or is_turkic(locale):
-        return f"{_ILIKE_UDF}({', '.join(arguments)})"
+        return f"{_ILIKE_UDF}({call.listed})"
 
     def printed(text: str, pattern: str) -> str:
         is_ascii = f"strlen({text}) = length({text}) AND strlen({pattern}) = length({pattern})"
-        return f"(CASE WHEN {is_ascii} THEN {text} ILIKE {pattern} ESCAPE '\\' ELSE {_ILIKE_UDF}({text}, {pattern}, {arguments[2]}) END)"
+        return (
+            f"(CASE WHEN {is_ascii} THEN {text} ILIKE {pattern} ESCAPE '\\' ELSE {_ILIKE_UDF}({text}, {pattern}, {call.operands[2]}) END)"
+        )
 
-    return once(printed, *arguments[:2])
+    return once(printed, *call.operands[:2])
 
 
-def _engine_with_letters(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+def _engine_with_letters(call: PrintedCall) -> str:
     """Print a constant pattern as a literal, which lets the engine match it by itself."""
-    pattern, letters = map(literal_of, arguments)
-    return f"{_LETTERS_UDF}({', '.join(arguments)})" if pattern is None or letters is None else quoted_text(with_letters(pattern, letters))
+    pattern, letters = map(literal_of, call.operands)
+    return (
+        f"{_LETTERS_UDF}({call.listed})" if pattern is None or letters is None else constant_operand(with_letters(pattern, letters), TEXT)
+    )
 
 
 def _all_with_letters(patterns: Array, letters: str) -> tuple[str | None, ...]:

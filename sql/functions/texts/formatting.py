@@ -4,7 +4,6 @@ parse_ident() takes a quoted name apart, and pg_size_bytes() reads a size.
 """
 
 import re
-from collections.abc import Sequence
 from decimal import ROUND_HALF_UP, Decimal
 
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, NumericOutOfRangeError
@@ -15,7 +14,8 @@ from dsdb.sql.functions.texts.strings import quote_literal
 from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.sql_type import TEXT
 
 _SPECIFIER = re.compile(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL | re.ASCII)
 _HINT = 'For a single "%" use "%%".'
@@ -100,9 +100,9 @@ def _decoded(text: str) -> list[str | None]:
 _ENGINE_FORMAT = define_udf("format(text,text)", [TEXT, TEXT], TEXT, lambda template, values: _format(template, *_decoded(values)))
 
 
-def _engine_format(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+def _engine_format(call: PrintedCall) -> str:
     # The engine calls Python functions with a fixed number of arguments, so all values are in one text.
-    return f"{_ENGINE_FORMAT}({arguments[0]}, concat('', {', '.join(map(_encoded, arguments[1:])) or chr(39) * 2}))"
+    return f"{_ENGINE_FORMAT}({call.operands[0]}, concat('', {', '.join(map(_encoded, call.operands[1:])) or chr(39) * 2}))"
 
 
 _NAME = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([A-Za-z_\x80-\U0010ffff][\w$\x80-\U0010ffff]*))\s*', re.ASCII)

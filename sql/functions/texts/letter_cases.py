@@ -2,13 +2,11 @@
 
 import re
 import string
-from collections.abc import Sequence
 from functools import partial
 
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.collation import in_case, is_turkic
 from dsdb.sql.types.engine_operands import once
-from dsdb.sql.types.sql_type import SqlType
 
 IN_LOCALE = {"lower": "LOWER_IN", "upper": "UPPER_IN", "initcap": "INITCAP_IN", "casefold": "CASEFOLD_IN"}
 """The names of the functions that also take the locale.  Users cannot call them, because function names are folded to lower case."""
@@ -33,11 +31,11 @@ def _define_in_ascii(name: str, old: str, new: str) -> None:
     table = str.maketrans(old, new)
     # The engine's own function is far faster than its translate(), and gives the same for texts of ASCII.
     template = f"CASE WHEN strlen({{0}}) = length({{0}}) THEN {name}({{0}}) ELSE translate({{0}}, '{old}', '{new}') END"
-
-    def engine(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-        return once(template.format, arguments[0])
-
-    define(f"{IN_ASCII[name]}(text) -> text", engine=engine, evaluate=lambda text: text.translate(table))
+    define(
+        f"{IN_ASCII[name]}(text) -> text",
+        engine=lambda call: once(template.format, *call.operands),
+        evaluate=lambda text: text.translate(table),
+    )
 
 
 _define_in_ascii("lower", string.ascii_uppercase, string.ascii_lowercase)

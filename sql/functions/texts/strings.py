@@ -12,13 +12,7 @@ import hashlib
 import re
 from collections.abc import Callable, Sequence
 
-from dsdb.sql.errors import (
-    InvalidEscapeError,
-    InvalidParameterError,
-    InvalidTextError,
-    ProgramLimitError,
-    SubstringError,
-)
+from dsdb.sql.errors import InvalidEscapeError, InvalidParameterError, InvalidTextError, ProgramLimitError, SubstringError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import RESULT_CHARS_MAX, check_length
@@ -26,10 +20,12 @@ from dsdb.sql.functions.texts.patterns.options import Options, read_options
 from dsdb.sql.functions.texts.patterns.translation import translate
 from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace, regexp_substring
 from dsdb.sql.text.characters import split_at_blanks
+from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.bytea import escaped
 from dsdb.sql.types.builtin.strings import lower as lower
 from dsdb.sql.types.builtin.strings import upper
-from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT, SqlType
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall, literal_of
+from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT
 from dsdb.sql.types.text_format import parse_text
 
 
@@ -68,10 +64,11 @@ def _like_escape(pattern: str, escape: str) -> str:
     return re.sub(special, lambda found: "\\" + (found[1] if found.lastindex else "\\"), pattern, flags=re.DOTALL)
 
 
-def _engine_like(operator: str, arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+def _engine_like(operator: str, call: PrintedCall) -> str:
     """Print LIKE or ILIKE.  Only without ESCAPE does the engine search for the parts of a constant pattern, which is much faster."""
-    escape = "" if re.fullmatch(r"'[^'\\]*'", arguments[1]) else " ESCAPE '\\'"
-    return f"({arguments[0]} {operator} {arguments[1]}{escape})"
+    text, pattern = call.operands
+    escape = "" if (known := literal_of(pattern)) is not None and "\\" not in known else " ESCAPE '\\'"
+    return f"({text} {operator} {pattern}{escape})"
 
 
 def _split_part(text: str, delimiter: str, field: int) -> str:
@@ -315,36 +312,27 @@ def _define_patterns() -> None:
     define("regexp_replace(text, text, text, text) -> text", engine=_engine_replace, evaluate=regexp_replace)
 
 
-def _engine_pattern(udf: str, options: Options) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
+def _engine_pattern(udf: str, options: Options) -> EngineRule:
     """Print a match.  A constant pattern for RE2 is translated now and matched by the engine; others use the Python UDF `udf`."""
 
-    def printed(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
-        text, pattern = arguments
-        known = _literal(pattern)
+    def printed(call: PrintedCall) -> str:
+        text, pattern = call.operands
+        known = literal_of(pattern)
         if known is None or not (translated := translate(known, options)).is_for_re2:
             return f"{udf}({text}, {pattern})"
-        return f"regexp_matches({text}, {_quoted(translated.text)})"
+        return f"regexp_matches({text}, {quoted_text(translated.text)})"
 
     return printed
 
 
-def _literal(printed: str) -> str | None:
-    """Return the text of a printed string literal, or None for another expression."""
-    return printed[1:-1].replace("''", "'") if re.fullmatch(r"'(?:[^']|'')*'", printed) else None
-
-
-def _quoted(text: str) -> str:
-    return "'" + text.replace("'", "''") + "'"
-
-
-def _engine_replace(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
-    pattern, replacement, letters = (_literal(argument) for argument in (*arguments, "''")[1:4])
+def _engine_replace(call: PrintedCall) -> str:
+    pattern, replacement, letters = [*map(literal_of, call.operands), ""][1:4]
     if pattern is not None and replacement is not None and letters is not None and "\\" not in replacement:
         options = read_options(letters)
         translated = translate(pattern, options)
         if translated.is_plain:
-            return f"regexp_replace({arguments[0]}, {_quoted(translated.text)}, {arguments[2]}, '{'g' * options.is_global}')"
-    return f"{_REPLACE_UDFS[len(arguments) - 3]}({', '.join(arguments)})"
+            return f"regexp_replace({call.operands[0]}, {quoted_text(translated.text)}, {call.operands[2]}, '{'g' * options.is_global}')"
+    return f"{_REPLACE_UDFS[len(call.operands) - 3]}({call.listed})"
 
 
 _REPLACE_UDFS = tuple(define_udf(f"regexp_replace({','.join(['text'] * count)})", [TEXT] * count, TEXT, regexp_replace) for count in (3, 4))

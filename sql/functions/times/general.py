@@ -18,10 +18,9 @@ from dsdb.sql.functions.decimals import decimal_of, engine_name, quotient, unit_
 from dsdb.sql.functions.infinite_times import FINITE_ONLY, INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import TYPE_CODES, define
-from dsdb.sql.functions.times import usual_values
 from dsdb.sql.text.characters import ascii_lower, split_at_blanks
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.engine_operands import once
+from dsdb.sql.types.engine_operands import PrintedCall, literal_of, once
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
@@ -254,14 +253,13 @@ def _engine_span(value: str) -> str:
     return f"({' + '.join(terms)} + datepart('microseconds', {value}))"
 
 
-def _engine_extract(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    return once(lambda value: _engine_field((arguments[0], value), types, result), arguments[1])
+def _engine_extract(call: PrintedCall) -> str:
+    field, moment = call.operands
+    return once(partial(_engine_field, field_named(literal_of(field) or ""), moment.type.name, call.result), moment)
 
 
-def _engine_field(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    field = field_named(arguments[0].strip("'"))
-    value = arguments[1]
-    name = types[1].name
+def _engine_field(field: str, name: TypeName, result: SqlType, moment: str) -> str:
+    value = moment
     if name is TypeName.TIMESTAMPTZ:
         value = f"utc_timestamp({value})"
     elif name is TypeName.DATE and result.name is TypeName.DOUBLE:
@@ -289,8 +287,8 @@ def _engine_field(arguments: Sequence[str], types: Sequence[SqlType], result: Sq
     finite = f"CAST({exact} AS {'DOUBLE' if result == DOUBLE else engine_name(result)})"
     if field not in _GROWING or name in (TypeName.TIME, TypeName.INTERVAL):
         return finite
-    infinite = f"CAST(CAST({arguments[1]} AS VARCHAR) AS DOUBLE)" if result == DOUBLE else f"error('[0A000] {_NO_INFINITY}')"
-    return f"(CASE WHEN isinf({arguments[1]}) THEN {infinite} ELSE {finite} END)"
+    infinite = f"CAST(CAST({moment} AS VARCHAR) AS DOUBLE)" if result == DOUBLE else f"error('[0A000] {_NO_INFINITY}')"
+    return f"(CASE WHEN isinf({moment}) THEN {infinite} ELSE {finite} END)"
 
 
 def _define_fields() -> None:
@@ -358,13 +356,13 @@ _TRUNCATED = {
 }
 
 
-def _engine_truncate(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
-    field = field_named(arguments[0].strip("'"))
+def _engine_truncate(call: PrintedCall) -> str:
+    field = field_named(literal_of(call.operands[0]) or "")
     if field not in (*TRUNCATIONS, "week", "month", "quarter", "year"):
-        return f"{_TRUNCATED[result.name]}({arguments[0]}, {arguments[1]})"
-    if result.name is TypeName.TIMESTAMPTZ:
-        return f"utc_moment(CAST(date_trunc('{field}', utc_timestamp({arguments[1]})) AS TIMESTAMP))"
-    return f"CAST(date_trunc('{field}', {arguments[1]}) AS TIMESTAMP)"
+        return f"{_TRUNCATED[call.result.name]}({call.operands[0]}, {call.operands[1]})"
+    if call.result.name is TypeName.TIMESTAMPTZ:
+        return f"utc_moment(CAST(date_trunc('{field}', utc_timestamp({call.operands[1]})) AS TIMESTAMP))"
+    return f"CAST(date_trunc('{field}', {call.operands[1]}) AS TIMESTAMP)"
 
 
 def age(later: int, earlier: int) -> Interval:
@@ -479,19 +477,14 @@ def _is_finite(infinity: int | None, value: int | Interval) -> bool:
 
 
 def _define_makers() -> None:
-    define("make_date(int4, int4, int4) -> date", engine="{udf}", evaluate=_make_date, usual=partial(once, usual_values.date))
+    define("make_date(int4, int4, int4) -> date", engine="{udf}", evaluate=_make_date)
     define("make_time(int4, int4, float8) -> time", engine="{udf}", evaluate=_make_time)
     define(
         "make_timestamp(int4, int4, int4, int4, int4, float8) -> timestamp",
         engine="{udf}",
         evaluate=make_timestamp,
     )
-    define(
-        "make_interval(int4, int4, int4, int4, int4, int4, float8) -> interval",
-        engine="{udf}",
-        evaluate=_make_interval,
-        usual=partial(once, usual_values.interval),
-    )
+    define("make_interval(int4, int4, int4, int4, int4, int4, float8) -> interval", engine="{udf}", evaluate=_make_interval)
     define(
         "to_timestamp(float8) -> timestamptz",
         engine=_ENGINE_TO_TIMESTAMP,
@@ -521,13 +514,7 @@ def _bin(stride: Interval, moment: int, origin: int) -> int:
 
 def _define_changes() -> None:
     for code in ("timestamptz", "timestamp"):
-        define(
-            f"date_bin(interval, {code}, {code}) -> {code}",
-            engine="{udf}",
-            evaluate=_bin,
-            usual=partial(once, partial(usual_values.bin_start, code)),
-            since=2,
-        )
+        define(f"date_bin(interval, {code}, {code}) -> {code}", engine="{udf}", evaluate=_bin, since=2)
     for code in ("time", "timestamp", "timestamptz", "interval"):
         # The cast to a type such as TIMESTAMP(3).  Users cannot call a function with a name in upper case.
         define(
@@ -547,10 +534,10 @@ _OVERLAPS = """(CASE WHEN {s1} > {s2} THEN {s1} < {e2} OR {e1} < {e2} WHEN {s1} 
     WHEN {e1} IS NOT NULL AND {e2} IS NOT NULL THEN TRUE END)"""
 
 
-def _engine_overlaps(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+def _engine_overlaps(call: PrintedCall) -> str:
     # A period without one of its ends starts at the other, as in PostgreSQL.  The engine's least() ignores NULLs.
     bounds: dict[str, str] = {}
-    for place, (one, other) in enumerate((arguments[:2], arguments[2:]), start=1):
+    for place, (one, other) in enumerate((call.operands[:2], call.operands[2:]), start=1):
         bounds |= {
             f"s{place}": f"least({one}, {other})",
             f"e{place}": f"(CASE WHEN {one} > {other} THEN {one} WHEN {one} <= {other} THEN {other} END)",

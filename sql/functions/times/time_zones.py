@@ -4,19 +4,19 @@ Users cannot call the functions with names in upper case.  They exist because `C
 while the engine and the evaluator know no session.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError, ZoneOffsetError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.times import usual_values, zone_columns
+from dsdb.sql.functions.times import zone_columns
 from dsdb.sql.functions.times.general import make_timestamp, truncate
 from dsdb.sql.functions.times.to_char import ShownZone, to_char
 from dsdb.sql.text.characters import is_digits
-from dsdb.sql.types.engine_operands import once
-from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
+from dsdb.sql.types.engine_operands import PrintedCall, literal_of
+from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, TypeName
 from dsdb.sql.types.styles.date_styles import iso_in_zone
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, add_interval, check_timestamp
 from dsdb.sql.types.times.datetime_input import read_offset
@@ -53,10 +53,10 @@ _UDFS = {
 }
 
 
-def _engine_zone(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
-    if arguments[0].lower() in ("'utc'", "'gmt'"):
-        return f"{'utc_moment' if result.name is TypeName.TIMESTAMPTZ else 'utc_timestamp'}({arguments[1]})"
-    return f"{_UDFS[result.name]}({arguments[0]}, {arguments[1]})"
+def _engine_zone(call: PrintedCall) -> str:
+    if (literal_of(call.operands[0]) or "").lower() in ("utc", "gmt"):
+        return f"{'utc_moment' if call.result.name is TypeName.TIMESTAMPTZ else 'utc_timestamp'}({call.operands[1]})"
+    return f"{_UDFS[call.result.name]}({call.operands[0]}, {call.operands[1]})"
 
 
 def truncate_in(field: str, moment: int, zone: str) -> int:
@@ -181,19 +181,8 @@ def _define_all() -> None:
         for zone in ("", ", text"):
             define(f"{name}(timestamptz, interval{zone}) -> timestamptz since=4", engine="{udf}", evaluate=partial(_shifted, sign))
     define("ZONE_FIELD(text, text, timestamptz) -> int4", engine="{udf}", evaluate=_zone_field)
-    define(
-        "TEXT_IN_ZONE(text, timestamptz) -> text",
-        engine="{udf}",
-        evaluate=text_in_zone,
-        usual=partial(once, usual_values.text_in_zone),
-        takes_infinity=True,
-    )
-    define(
-        "MOMENT_IN_ZONE(text, text) -> timestamptz",
-        engine="{udf}",
-        evaluate=moment_in_zone,
-        usual=partial(once, usual_values.moment_in_zone),
-    )
+    define("TEXT_IN_ZONE(text, timestamptz) -> text", engine="{udf}", evaluate=text_in_zone, takes_infinity=True)
+    define("MOMENT_IN_ZONE(text, text) -> timestamptz", engine="{udf}", evaluate=moment_in_zone)
     for (source, target), cast in ZONE_CASTS.items():
         define(f"ITEMS_IN_ZONE_AS_{target.upper()}(text, {source}[]) -> {target}[]", engine="{udf}", evaluate=partial(cast_items, cast))
 

@@ -10,6 +10,7 @@ from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.functions.times.general import CLOCK_FIELDS, FRACTIONS, check_field, clock_field, field_named, overlaps
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS, interval_offset, offset_field
 from dsdb.sql.types.builtin.timetz import TIMETZ, present_offset, time_and_offset, time_key, zoned_time
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, SqlType
 from dsdb.sql.types.times.calendar import check_timestamp
 from dsdb.sql.types.times.time_zone import time_zone
@@ -53,8 +54,8 @@ def _part_type(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
 _EXTRACT = define_udf("extract(text,timetz)", [TEXT, TIMETZ], NUMERIC, _extract)
 
 
-def _engine_extract(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
-    return f"CAST({_EXTRACT}({', '.join(arguments)}) AS {engine_name(result)})"
+def _engine_extract(call: PrintedCall) -> str:
+    return f"CAST({_EXTRACT}({call.listed}) AS {engine_name(call.result)})"
 
 
 def _define(signature: str, evaluate: Callable[..., Any], **fields: Any) -> None:

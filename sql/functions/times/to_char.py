@@ -17,8 +17,8 @@ from dsdb.sql.errors import InvalidDatetimeError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.types.engine_operands import literal_of, once
-from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType
+from dsdb.sql.types.engine_operands import PrintedCall, literal_of, once
+from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
     JULIAN_EPOCH,
@@ -327,13 +327,13 @@ _UDFS = {
 }
 
 
-def _engine(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    value, pattern = arguments
-    zone = _IN_UTC if types[0].definition.is_utc else _NO_ZONE
+def _engine(call: PrintedCall) -> str:
+    value, pattern = call.operands
+    zone = _IN_UTC if call.types[0].definition.is_utc else _NO_ZONE
     pieces = None if (literal := literal_of(pattern)) is None else _pieces(literal)
     if pieces is None or any(isinstance(piece.word, _Rare) or piece.suffix for piece in pieces):
         return f"{_UDFS[zone]}({value}, {pattern})"
-    return once(partial(_engine_pieces, pieces, zone), f"utc_timestamp({value})" if types[0].definition.is_utc else value)
+    return once(partial(_engine_pieces, pieces, zone), f"utc_timestamp({value})" if call.types[0].definition.is_utc else value)
 
 
 _DIRECTIVES = {"YYYY": "%Y", "YY": "%y", "MM": "%m", "DD": "%d", "DDD": "%j", "IW": "%V", "US": "%f", "MS": "%g"}

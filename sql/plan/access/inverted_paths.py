@@ -19,7 +19,6 @@ import msgspec
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.functions.python_udfs import UDF_CALLS
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.properties import is_same
 from dsdb.sql.ir.rewriting import find_nodes
@@ -49,8 +48,7 @@ class InvertedPath(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_slow_in_engine(self) -> bool:
         """Whether the engine calls Python for each row to test the conditions."""
-        engines = [node.overload.engine for each in self.conditions for node in find_nodes(each, Call) if node.overload.key in OVERLOADS]
-        return any(isinstance(engine, str) and UDF_CALLS.match(engine) for engine in engines)
+        return any(node.overload.is_udf for each in self.conditions for node in find_nodes(each, Call))
 
 
 class _IndexedValue(NamedTuple):

@@ -9,9 +9,9 @@ from typing import Any
 from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.types.array_format import items_of_text, text_of_items
 from dsdb.sql.types.builtin.vectors import vector_type
+from dsdb.sql.types.engine_operands import render_constant
 from dsdb.sql.types.sql_type import INT2VECTOR, OIDVECTOR, Conversion, SqlType, TypeDefinition, TypeName, define_types
 from dsdb.sql.types.styles.formats import Formats
-from dsdb.sql.types.text_format import render_constant
 from dsdb.storage.arrays import ShapedArray, from_wire, map_items, nested, shape_key
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.array_header import listed

@@ -14,7 +14,7 @@ from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.collation import collation_key
 from dsdb.sql.types.encodings import decode_value
-from dsdb.sql.types.engine_operands import literal_of, once
+from dsdb.sql.types.engine_operands import once, value_of_operand
 from dsdb.sql.types.json_text import json_typeof, normalised, parse_json, sort_key, value_of
 from dsdb.sql.types.sql_type import (
     CASTS,
@@ -70,7 +70,7 @@ class _Jsonb(_Json):
     def engine_key(self, text: str, type_: SqlType) -> str | None:
         if type_.collation is not None:
             return f'"py collated jsonb key"({quoted_text(type_.collation.locale)}, {text})'
-        return None if literal_of(text) is not None else once(_ENGINE_KEY.format, text)
+        return None if value_of_operand(text) is not None else once(_ENGINE_KEY.format, text)
 
 
 def collated_key(locale: str, document: str) -> bytes:

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
-from dsdb.sql.duckdb.printer import render, render_constant
+from dsdb.sql.duckdb.printer import render
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidParameterError, SqlError
 from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
@@ -23,6 +23,7 @@ from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.ir.scalars import column, constant
 from dsdb.sql.types.builtin.timetz import zoned_time
 from dsdb.sql.types.builtin.vectors import VECTOR_TYPES
+from dsdb.sql.types.engine_operands import render_constant
 from dsdb.sql.types.json_text import jsonb_text
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName, array_of
 from dsdb.storage.arrays import Array, make_array

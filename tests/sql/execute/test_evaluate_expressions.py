@@ -13,11 +13,12 @@ from hypothesis import strategies as st
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
-from dsdb.sql.duckdb.printer import engine_sql, render_constant
+from dsdb.sql.duckdb.printer import engine_sql
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.types.engine_operands import render_constant
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, NUMERIC, TEXT, TIMESTAMP, SqlType, TypeName
 from tests.sql.duckdb.test_evaluate_engine import FENCE, VALUES, normal
 

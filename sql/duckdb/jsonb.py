@@ -1,38 +1,38 @@
-"""Prints the operators of JSONB so that the engine's parser answers for the usual values, and Python only for the rest.
+"""Prints the operators of JSONB so that the engine's parser answers for most values, and Python only for the rest.
 
     doc -> 'user' ->> 'name'      one parse of doc, for the path $."user"."name"
     doc @> '{"tags": ["a"]}'      a search in doc for texts of the constant; if they are all there, a test of each path
 
 The engine writes a part anew.  That gives the text of JSONB for integers, booleans, null, and strings without escapes.  It would lose
 digits of other numbers, and the blanks in arrays and objects, so these are cut out of the text: a number by a search for its key, all
-else in Python (`columns`).
+else in Python (`dsdb.sql.functions.json.columns`).
 
-The functions for operators take the printed arguments of a call.  They return None unless the second is a constant without escapes.
+The fast paths for operators take the operands of a call.  They return None unless the second is a constant without escapes.
 """
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.json import access, columns
 from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.sort_keys import engine_canonical_json
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.types.engine_operands import literal_of, once
+from dsdb.sql.types.engine_operands import Operand, literal_of, once
 from dsdb.sql.types.json_text import canonical_numbers, jsonb_text, value_of
-from dsdb.sql.types.sql_type import JSON, TEXT
+from dsdb.sql.types.sql_type import JSON, JSONB, TEXT
 
 CONTAINED_CHARS_MAX = 300
 """Longest constant of @> that is printed as tests.  Each test parses the document."""
 KEYS_MAX = 16
 """Most steps of a path, and keys of ?| and ?&."""
-_TEXTS = re.compile(r"CAST\(\[('[^']*'(?:, '[^']*')*)\] AS VARCHAR\[\]\)")
-"""Matches a printed text[] without NULLs and quotes."""
-_INDEX = re.compile(r"CAST\('([0-9]{1,9})' AS INTEGER\)")
 _MEMBER = define_udf("json member", [JSON, TEXT], JSON, access.member, on_columns=columns.members)
 _AS_TEXT = define_udf("json as text", [JSON], TEXT, access.as_text, on_columns=columns.as_texts)
 _ELEMENT, _STEP, _CONTAINS = '"py ->(jsonb,int4)"', '"py JSON_SUBSCRIPT(jsonb,text)"', '"py @>(jsonb,jsonb)"'
+_TYPE_OF = """invoke(lambda t: CASE t[1] WHEN '{{' THEN 'object' WHEN '[' THEN 'array' WHEN '"' THEN 'string' WHEN 'n' THEN 'null'
+    WHEN 't' THEN 'boolean' WHEN 'f' THEN 'boolean' ELSE CASE WHEN t IS NOT NULL THEN 'number' END END, {0})"""
 _NO, _MAYBE, _YES = "0", "1", "2"
 """The results of a test for containment.  `least` is their AND, and `greatest` their OR."""
 
@@ -59,49 +59,51 @@ class Step(NamedTuple):
     """A step into a document.
 
     path: in the engine's syntax; function, argument: the call that takes the step exactly; may_miss: the path can find nothing where
-    the call finds something, namely a scalar as its own element 0, or a member whose key is a number.
+    the call finds something, namely a scalar as its own element 0, or a member whose key is a number; key: of a member.
     """
 
     path: str
     function: str
     argument: str
     may_miss: bool = False
+    key: str | None = None
 
 
-StepsOf: TypeAlias = Callable[[str], Sequence[Step | None]]
+FastPath: TypeAlias = Callable[..., str | None]
+"""The operands of a call → faster SQL than that of its overload, or None."""
+StepsOf: TypeAlias = Callable[[Operand], Sequence[Step | None]]
 """The printed place of a part → its steps, with None for one that the engine cannot take."""
 
 
-class _Part(str):
+class _Part(Operand):
     """A printed part of a document, which also knows where it is.  An operator on it extends the path."""
 
-    __slots__ = ("as_text", "document", "steps")
     as_text: bool
     document: str
     steps: Sequence[Step]
 
 
 def _key_step(key: str | None) -> Step | None:
-    return Step(f'."{key}"', _MEMBER, f"'{key}'") if key is not None and columns.PLAIN_KEY.fullmatch(key) else None
+    return Step(f'."{key}"', _MEMBER, f"'{key}'", key=key) if key is not None and columns.PLAIN_KEY.fullmatch(key) else None
 
 
-def key_steps(key: str) -> list[Step | None]:
+def key_steps(key: Operand) -> list[Step | None]:
     """Return the step of `-> text`."""
     return [_key_step(literal_of(key))]
 
 
-def index_steps(index: str) -> list[Step | None]:
+def index_steps(index: Operand) -> list[Step | None]:
     """Return the step of `-> integer`."""
-    found = _INDEX.fullmatch(index)
-    return [found and Step(f"[{found[1]}]", _ELEMENT, index, may_miss=found[1] == "0")]
+    at = index.value
+    return [Step(f"[{at}]", _ELEMENT, index, may_miss=at == 0) if isinstance(at, int) and at >= 0 else None]
 
 
-def path_steps(path: str) -> list[Step | None]:
+def path_steps(path: Operand) -> list[Step | None]:
     """Return the steps of `#>`."""
     return [_named_step(name) for name in _texts_of(path)] or [None]
 
 
-def subscript_steps(name: str) -> list[Step | None]:
+def subscript_steps(name: Operand) -> list[Step | None]:
     """Return the step of `[text]`."""
     return [None if (literal := literal_of(name)) is None else _named_step(literal)]
 
@@ -112,25 +114,29 @@ def _named_step(name: str) -> Step | None:
     return Step(f"[{int(name)}]", _STEP, f"'{name}'", may_miss=True) if is_digits(name) else None
 
 
-def _texts_of(array: str) -> list[str]:
-    """Return the items of a short constant text[]; none for other arrays."""
-    found = _TEXTS.fullmatch(array)
-    items: list[str] = [] if found is None else re.findall("'([^']*)'", found[1])
-    return items if len(items) <= KEYS_MAX else []
+def _texts_of(array: Operand) -> Sequence[str]:
+    """Return the items of a short, flat constant text[] without NULLs; none for other arrays."""
+    items = array.value if isinstance(array.value, tuple) and len(array.value) <= KEYS_MAX else ()
+    texts = [item for item in items if isinstance(item, str)]
+    return texts if len(texts) == len(items) else ()
 
 
-def part(steps_of: StepsOf, document: str, place: str, *, as_text: bool = False, is_jsonb: bool = True) -> str | None:
+def part(steps_of: StepsOf, document: str, place: Operand, *, as_text: bool = False, is_jsonb: bool = True) -> str | None:
     """Print a part of a document.  The engine would read the first of equal keys in JSON, not the last."""
     given = steps_of(place)
     if len(steps := list(filter(None, given))) < len(given):
         return None
     if not is_jsonb:
         return _exact(document, steps, as_text=as_text)
+    return _extended(document, steps, as_text=as_text)
+
+
+def _extended(document: str, steps: Sequence[Step], *, as_text: bool) -> _Part:
+    """Print a part of a JSONB, which may be a part itself."""
     if isinstance(document, _Part):
         steps, document = [*document.steps, *steps], document.document
-    made = _Part(_with_found(document, steps, as_text, partial(_mended, steps, as_text)))
-    made.document, made.steps, made.as_text = document, steps, as_text
-    return made
+    text = _with_found(document, steps, as_text, partial(_corrected, steps, as_text))
+    return _Part.of(text, TEXT if as_text else JSONB, document=document, steps=steps, as_text=as_text)
 
 
 def _with_found(document: str, steps: Sequence[Step], as_text: bool, printed: Callable[[str, str], str]) -> str:
@@ -140,21 +146,21 @@ def _with_found(document: str, steps: Sequence[Step], as_text: bool, printed: Ca
 
 
 def by_integer(text: str, engine_type: str, of_integer: Callable[[str], str], of_part: Callable[[str], str]) -> str | None:
-    """Print a function of a part, with a quick form for the parts that are integers of a type.  None for SQL that is no part."""
+    """Print a function of a part, with a fast path for the parts that are integers of a type.  None for SQL that is no part."""
     if not isinstance(text, _Part):
         return None
 
     def printed(whole: str, found: str) -> str:
         # The engine's cast also takes fractions and other spellings.
         number = once("CASE WHEN CAST({0} AS VARCHAR) = {1} THEN {0} END".format, f"TRY_CAST({found} AS {engine_type})", found)
-        return f"coalesce({of_integer(number)}, {of_part(_mended(text.steps, text.as_text, whole, found))})"
+        return f"coalesce({of_integer(number)}, {of_part(_corrected(text.steps, text.as_text, whole, found))})"
 
     return _with_found(text.document, text.steps, text.as_text, printed)
 
 
 def part_as_text(text: str) -> str | None:
     """Print a part of a JSONB as text; None for SQL that is no part."""
-    return part(lambda _: [], text, "", as_text=True) if isinstance(text, _Part) else None
+    return _extended(text, [], as_text=True) if isinstance(text, _Part) else None
 
 
 def _exact(document: str, steps: Sequence[Step], *, as_text: bool) -> str:
@@ -163,7 +169,7 @@ def _exact(document: str, steps: Sequence[Step], *, as_text: bool) -> str:
     return f"{_AS_TEXT}({document})" if as_text else document
 
 
-def _mended(steps: Sequence[Step], as_text: bool, document: str, found: str) -> str:
+def _corrected(steps: Sequence[Step], as_text: bool, document: str, found: str) -> str:
     """Print a part, given the engine's text of it."""
     exact = _exact(document, steps, as_text=as_text)
     if as_text:
@@ -182,12 +188,12 @@ def _mended(steps: Sequence[Step], as_text: bool, document: str, found: str) -> 
 def _after_key(steps: Sequence[Step], document: str) -> str:
     """Print the text of a part that exists, if it is a number that its key alone finds; else NULL."""
     # A search is slow if its first character is frequent, as a quote is.
-    return f"""json_after_key({document}, {steps[-1].argument[:-1]}": ')""" if steps[-1].function == _MEMBER else "NULL"
+    return f"""json_after_key({document}, '{steps[-1].key}": ')""" if steps[-1].key is not None else "NULL"
 
 
 def number_of_part(text: str) -> str | None:
-    """Print a part as a plain DECIMAL if it is a usual number, and else NULL.  None for SQL that is no part."""
-    if not isinstance(text, _Part) or (steps := text.steps)[-1].function != _MEMBER:
+    """Print a part as a plain DECIMAL if its key alone finds a number, and else NULL.  None for SQL that is no part."""
+    if not isinstance(text, _Part) or (steps := text.steps)[-1].key is None:
         return None
     is_number = "json_type({}, '{}') IN ('DOUBLE', 'UBIGINT', 'BIGINT')"
     return once(lambda whole: f"CASE WHEN {is_number.format(whole, _path(steps))} THEN {_after_key(steps, whole)} END", text.document)
@@ -209,16 +215,16 @@ def _extracted(document: str, path: str) -> str:
 
 def length(array: str) -> str:
     """Print jsonb_array_length."""
-    usual = "CASE WHEN starts_with({0}, '[') THEN CAST(json_array_length({0}) AS INTEGER) WHEN {0} IS NOT NULL THEN {1}({0}) END"
-    return once(lambda text: usual.format(text, '"py jsonb_array_length(jsonb)"'), array)
+    template = "CASE WHEN starts_with({0}, '[') THEN CAST(json_array_length({0}) AS INTEGER) WHEN {0} IS NOT NULL THEN {1}({0}) END"
+    return once(lambda text: template.format(text, '"py jsonb_array_length(jsonb)"'), array)
 
 
-def has_key(document: str, key: str) -> str | None:
+def has_key(document: str, key: Operand) -> str | None:
     """Print `?`."""
     return _has_keys(document, [literal_of(key)], "")
 
 
-def has_keys(connector: str, document: str, keys: str) -> str | None:
+def has_keys(connector: str, document: str, keys: Operand) -> str | None:
     """Print `?|` or `?&`.  connector: OR or AND."""
     return _has_keys(document, _texts_of(keys), connector)
 
@@ -240,7 +246,7 @@ def _items(document: str, path: str) -> str:
     return f"CAST(json_extract({document}, '{path}[*]') AS VARCHAR[])"
 
 
-def contains(document: str, contained: str) -> str | None:
+def contains(document: str, contained: Operand) -> str | None:
     """Print `@>`."""
     text = literal_of(contained)
     if text is None or len(text) > CONTAINED_CHARS_MAX or text.count("[") + text.count("{") > KEYS_MAX or re.search(r"[\\*']|\"\":", text):
@@ -300,3 +306,28 @@ def _scalar_test(found: str, value: Any) -> str:
     is_equal = f"TRY_CAST({found} AS DOUBLE) = CAST('{text}' AS DOUBLE)"
     is_near = f"WHEN CASE WHEN ascii({found}) BETWEEN ascii('-') AND ascii('9') THEN {is_equal} END"
     return f"CASE {'' if '.' in text else is_same} {is_near} THEN {_MAYBE} ELSE {_NO} END"
+
+
+def _paths_of_parts() -> Iterator[tuple[str, FastPath]]:
+    for code in ("json", "jsonb"):
+        of_code = partial(part, is_jsonb=code == "jsonb")
+        yield f"JSON_STEP({code},text)", partial(of_code, subscript_steps)
+        for arrow, place, steps_of in (("->", "text", key_steps), ("->", "int4", index_steps), ("#>", "text[]", path_steps)):
+            if (code, place) != ("json", "int4"):
+                yield f"{arrow}({code},{place})", partial(of_code, steps_of)
+                yield f"{arrow}>({code},{place})", partial(of_code, steps_of, as_text=True)
+
+
+JSON_FAST_PATHS: Mapping[str, FastPath] = {
+    **dict(_paths_of_parts()),
+    "JSON_SUBSCRIPT(jsonb,text)": partial(part, subscript_steps),
+    "JSON_AS_TEXT(jsonb)": part_as_text,
+    "CANONICAL(jsonb)": engine_canonical_json,
+    "jsonb_typeof(jsonb)": _TYPE_OF.format,
+    "jsonb_array_length(jsonb)": length,
+    "@>(jsonb,jsonb)": contains,
+    "<@(jsonb,jsonb)": lambda contained, document: contains(document, contained),
+    **dict.fromkeys(("?(jsonb,text)", "jsonb_exists(jsonb,text)"), has_key),
+    **dict.fromkeys(("?|(jsonb,text[])", "jsonb_exists_any(jsonb,text[])"), partial(has_keys, "OR")),
+    **dict.fromkeys(("?&(jsonb,text[])", "jsonb_exists_all(jsonb,text[])"), partial(has_keys, "AND")),
+}
