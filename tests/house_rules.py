@@ -74,7 +74,6 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.plan.runs",), "the strategy and the stages of one run in the engine"),
     (("dsdb.sql.plan.estimates",), "rows, by statistics and samples"),
     (("dsdb.sql.plan.engine",), "divides a query between leaves and the gateway"),
-    (("dsdb.sql.plan.engine_rewrites",), "rewrites what the engine would answer differently"),
     (("dsdb.sql.plan.access",), "spans of keys, and paths by indexes"),
     (("dsdb.sql.plan.rewrites",), "brings equal questions to one form"),
     (("dsdb.sql.plan.assumptions",), "what a plan has concluded from the values of parameters"),
@@ -405,6 +404,37 @@ def facts_are_declared(tree: Tree) -> Iterator[Fault]:
         for node in source.nodes if has_trees and source.module != FACT_KEEPER else ():
             if isinstance(node, ast.Attribute) and node.attr in ("meta", "_meta", "meta_get", "update_positions"):
                 yield source.fault(node, f"{spelled(node)} has untyped keys", "declare a Fact in sql/bind/facts.py")
+
+
+def printed_sql_is_not_parsed(tree: Tree) -> Iterator[Fault]:
+    """A template reads the fields of its operands.  It never searches or cuts their SQL, and the printer has no regular expressions."""
+    do = "read `Operand.value` or `Operand.type`, or add a field (sql/types/engine_operands.py)"
+    for source in tree.sources:
+        if source.module.rpartition(".")[0] == "dsdb.sql.duckdb":
+            yield from (source.fault(node, "the printer imports re", do) for node, module, _ in source.imports if module == "re")
+        if not any(module == "dsdb.sql.types.engine_operands" for _, module, _ in source.imports):
+            continue
+        for function in [node for node in source.nodes if isinstance(node, ast.FunctionDef)]:
+            nodes = list(ast.walk(function))
+            names = {arg.arg for arg in function.args.args if getattr(arg.annotation, "id", "") == "Operand"}
+            for node in nodes:
+                if isinstance(node, ast.Assign) and spelled(node.value) == "call.operands":
+                    names |= {each.id for each in ast.walk(node.targets[0]) if isinstance(each, ast.Name)}
+            for node in [read for each in nodes for read in searched_by(each)]:
+                if getattr(node, "id", None) in names or (isinstance(node, ast.Subscript) and spelled(node.value) == "call.operands"):
+                    yield source.fault(node, "searches the SQL of an operand", do)
+
+
+def searched_by(node: ast.AST) -> list[ast.expr]:
+    """Return the texts that a node searches: by `in`, by a method of str, or by a regular expression."""
+    if isinstance(node, ast.Compare) and isinstance(node.ops[0], ast.In | ast.NotIn):
+        return node.comparators
+    if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
+        if node.func.attr in ("match", "fullmatch", "search", "findall", "sub"):
+            return node.args
+        if re.fullmatch(r"(starts|ends)with|remove(pre|suf)fix|[lr]?(strip|split|partition|find|index)|lower|replace", node.func.attr):
+            return [node.func.value]
+    return []
 
 
 def types_are_asked_not_named(tree: Tree) -> Iterator[Fault]:
@@ -751,6 +781,7 @@ RULES: tuple[Rule, ...] = (
     libraries_are_declared,
     only_the_binder_reads_parse_trees,
     facts_are_declared,
+    printed_sql_is_not_parsed,
     types_are_asked_not_named,
     cores_have_no_clock,
     files_are_short,

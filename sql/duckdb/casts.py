@@ -18,10 +18,7 @@ def engine_type(type_: SqlType) -> str:
 
 
 def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool = False, is_flat: bool = False) -> str:
-    """Print a cast with Postgres's meaning.  is_flat: the value is known to be a flat array.
-
-    Raises: FeatureNotSupportedError.
-    """
+    """Print a cast with Postgres's meaning.  is_flat: the value is known to be a flat array."""
     if target.name in (TypeName.DECIMAL, TypeName.DOUBLE) and (number := number_of_part(text)) is not None:
         return f"coalesce({engine_cast(number, NUMERIC, target)}, {engine_cast(str(text), source, target, explicit=explicit)})"
     if target.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT):

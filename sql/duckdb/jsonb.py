@@ -10,7 +10,6 @@ else in Python (`dsdb.sql.functions.json.columns`).
 The fast paths for operators take the operands of a call.  They return None unless the second is a constant without escapes.
 """
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple, TypeAlias
@@ -249,7 +248,9 @@ def _items(document: str, path: str) -> str:
 def contains(document: str, contained: Operand) -> str | None:
     """Print `@>`."""
     text = literal_of(contained)
-    if text is None or len(text) > CONTAINED_CHARS_MAX or text.count("[") + text.count("{") > KEYS_MAX or re.search(r"[\\*']|\"\":", text):
+    if text is None or len(text) > CONTAINED_CHARS_MAX or text.count("[") + text.count("{") > KEYS_MAX:
+        return None
+    if any(each in text for each in ("\\", "*", "'", '"":')):
         return None
     value = value_of(canonical_numbers(text))
 

@@ -10,21 +10,27 @@ Invariants:
 - Printing refuses nothing: the planner gives the engine only what it `supports`.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from decimal import Decimal
 from typing import Any
 
 from dsdb.sql.duckdb.casts import engine_cast, engine_type
-from dsdb.sql.duckdb.draws import engine_with_draws
+from dsdb.sql.duckdb.evaluation_order import engine_coalesce, engine_connector, engine_with_draws, filtered_call, has_guard
 from dsdb.sql.duckdb.fast_paths import FAST_PATHS
-from dsdb.sql.duckdb.float_checks import engine_checked, may_overflow
-from dsdb.sql.duckdb.guards import engine_coalesce, engine_connector, filtered_call, has_guard
 from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
 from dsdb.sql.functions import FunctionKind
-from dsdb.sql.functions.aggregates.ordered_sets import ENGINE_NAMES, OrderedValues, engine_ordered_set, engine_percentiles
+from dsdb.sql.functions.aggregates.ordered_sets import (
+    ENGINE_NAMES,
+    OrderedValues,
+    engine_ordered_set,
+    engine_percentiles,
+    python_percentiles,
+)
 from dsdb.sql.functions.arrays.building import engine_collected
 from dsdb.sql.functions.arrays.engine import engine_items, guarded_call
 from dsdb.sql.functions.decimals import (
@@ -43,9 +49,9 @@ from dsdb.sql.functions.domains import TESTED_ITEMS
 from dsdb.sql.functions.short_decimals import engine_plain_call
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
-from dsdb.sql.ir.properties import is_flat
-from dsdb.sql.ir.relational import Quantified, SubQuery, SubQueryKind
-from dsdb.sql.ir.rewriting import has_query, with_columns, with_draws_as_columns
+from dsdb.sql.ir.properties import is_flat, is_group_aggregate
+from dsdb.sql.ir.relational import Derived, Output, Quantified, Relational, Select, SubQuery, SubQueryKind, own_nodes
+from dsdb.sql.ir.rewriting import has_query, rewritten, with_columns, with_draws_as_columns
 from dsdb.sql.ir.scalars import (
     ORDER_COMPARATORS,
     TESTED,
@@ -73,6 +79,7 @@ from dsdb.sql.ir.scalars import (
     Scalar,
     SortKey,
     WindowFrame,
+    as_aggregate,
     call_of,
     comparator_of,
     constant,
@@ -84,8 +91,9 @@ from dsdb.sql.ir.scalars import (
 )
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.engine_operands import Operand, PrintedCall, constant_operand, once, render_constant, typed
-from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, SqlType, TypeName
+from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.arrays import ShapedArray
+from dsdb.storage.datum import Datum
 
 SUMMED_PRECISION_MAX = 26
 """Sums of values with up to so many digits fit the engine's DECIMAL."""
@@ -222,8 +230,8 @@ def _render_call(node: Call) -> str:
     """Print a call of a scalar or set-returning function."""
     if node.domain_test is not None:
         return _render_tested(node, node.domain_test)
-    if may_overflow(node):
-        return engine_checked(node, render)
+    if _may_overflow(node):
+        return _render_checked(node)
     overload, nodes = node.overload, node.operands
     if overload.key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=overload.name == "<>ALL")) is not None:
         return listed
@@ -276,7 +284,7 @@ def _render_aggregate(node: AggregateCall) -> str:
     clause, node = _filter_clause(node) + ("" if node.over is None else _over_clause(node.over)), filtered_call(node)
     name, engine = node.name, node.overload.engine
     assert engine is not None, f"the engine does not support {node.overload.key}"
-    if is_plain_sum(node):
+    if _is_plain_sum(node):
         return _render_plain_sum(node, clause)
     if name in ENGINE_NAMES:
         return _render_ordered_set(node, clause)
@@ -291,14 +299,9 @@ def _render_aggregate(node: AggregateCall) -> str:
     return PrintedCall(operands, node.type, "DISTINCT " if node.is_distinct else "", order, clause).printed(engine)
 
 
-def is_plain_sum(node: Scalar) -> bool:
+def _is_plain_sum(node: Scalar) -> bool:
     """Tell whether a node is sum or avg of a plain DECIMAL."""
     return call_of(node) in ("sum(numeric)", "avg(numeric)") and node.operands[0].type == NUMERIC
-
-
-def render_plain_sum(node: AggregateCall, share: Share) -> str:
-    """Print such a node, which has no OVER.  share: names the values that its aggregates read."""
-    return _render_plain_sum(filtered_call(node), _filter_clause(node), share)
 
 
 def _render_plain_sum(node: AggregateCall, clause: str, share: Share | None = None) -> str:
@@ -321,6 +324,8 @@ def _render_ordered_set(node: AggregateCall, clause: str) -> str:
     chosen = OrderedValues(value, _sort_key(item.value, value), item.direction, item.value.type, clause)
     if given is not None and is_constant(given) and isinstance(fractions := constant_of(given), tuple | ShapedArray):
         return engine_percentiles(node.name, fractions, chosen, node.type)
+    if given is not None and not is_fixed(given) and not item.value.type.is_array:
+        return python_percentiles(node.name, render(given), chosen, node.type)
     with large_values_in_text():
         return engine_ordered_set(node.name, "" if given is None else render(given), chosen)
 
@@ -524,6 +529,99 @@ def _render_case(node: Case) -> str:
 def _render_cast(node: Cast) -> str:
     [operand] = node.operands
     return engine_cast(render(operand), operand.type, node.type, explicit=node.is_explicit, is_flat=is_flat(operand))
+
+
+# ---- Checks of float arithmetic, which gives infinity in the engine where PostgreSQL reports an overflow ----
+
+_OVERFLOWING = frozenset({"+", "-", "*", "/", "exp", "degrees", "power", "pow", "^"})
+"""Operations on floats that can return infinity for finite operands."""
+CHECKED_CHARS_MAX = 1_000
+"""Longest float expression, in characters of SQL, that is checked for overflow.  The check contains the expression a second time, so
+nested checks would grow exponentially."""
+
+
+def _may_overflow(node: Scalar) -> bool:
+    """Tell whether a node is float arithmetic that needs a check."""
+    return isinstance(node, Call) and node.name in _OVERFLOWING and node.type.is_float
+
+
+def _render_checked(node: Scalar) -> str:
+    """Print float arithmetic that fails if finite operands result in infinity or NaN, as in the evaluator.
+
+    One check suffices for a whole tree of sums and products, because an overflow inside it makes the result infinite or NaN.
+    """
+    operands: dict[str, None] = {}
+    text = _render_unchecked(node, operands)
+    if len(text) > CHECKED_CHARS_MAX:
+        return text
+    infinite = " AND ".join([f"NOT isfinite({text})", *(f"isfinite({operand})" for operand in operands)])
+    return f"(CASE WHEN {infinite} THEN error('[22003] value out of range: overflow') ELSE {text} END)"
+
+
+def _render_unchecked(node: Scalar, operands: dict[str, None]) -> str:
+    """Print float arithmetic without a check.  Add the operands that are not arithmetic themselves to `operands`."""
+    if not isinstance(node, Call) or not _may_overflow(node):
+        text = render(node)
+        if not is_constant(node) or not _is_finite(constant_of(node)):
+            operands[text] = None
+        return text
+    overload, arguments = node.overload, node.operands
+    assert isinstance(overload.engine, str), overload
+    printed = []
+    for position, argument in enumerate(arguments):
+        if overload.name in ("+", "-", "*") or (overload.name == "/" and position == 0):
+            printed.append(_render_unchecked(argument, operands))
+            continue
+        # These operations can turn infinity into a finite result (1 / infinity is 0), so the operand has its own check.
+        printed.append(render(argument))
+        if not is_constant(argument) or not _is_finite(constant_of(argument)):
+            operands[printed[-1]] = None
+    return overload.engine.format(*printed)
+
+
+def _is_finite(value: Datum) -> bool:
+    return not isinstance(value, float) or math.isfinite(value)
+
+
+# ---- Shared summands ----
+
+
+def with_shared_summands(select: Relational) -> Relational:
+    """Compute the parts of a SELECT's sums of plain DECIMALs in sub-queries below it.  Return other nodes as they are.
+
+        SELECT sum(price * 3) FROM t   ─▶   SELECT … sum(summand_2), max(summand_4) … FROM (SELECT *, … AS summand_4 FROM (… FROM t))
+
+    Such a sum is six aggregates (`decimals.engine_sum`).  If each repeats the argument, the engine plans for 30 to 100 ms.  The SELECT must
+    have no parameters.  The result serves only to be printed, because its sums are SQL already.
+    """
+    if not isinstance(select, Select) or not any(map(_is_shared, own_nodes(*select.results))):
+        return select
+    names: dict[str, str] = {}
+    levels: list[list[Output]] = []
+
+    def share(text: str, level: int) -> str:
+        if text.isidentifier():
+            return text
+        if text not in names:
+            names[text] = f"summand_{len(names) + 1}"
+            levels.extend([] for _ in range(len(levels), level + 1))
+            levels[level].append(Output(names[text], engine_text(text, UNKNOWN)))
+        return names[text]
+
+    def printed(node: Scalar) -> Scalar | None:
+        if _is_shared(node):
+            total = as_aggregate(node)
+            return engine_text(_render_plain_sum(filtered_call(total), _filter_clause(total), share), node.type)
+        return node if isinstance(node, SubQuery) else None
+
+    changed = select.with_results(lambda value: rewritten(value, printed))
+    for number, outputs in enumerate(filter(None, levels)):
+        changed = changed.reading(Derived(replace(changed.only_rows(outputs), is_star=True), f"summands_{number}"))
+    return changed
+
+
+def _is_shared(node: Scalar) -> bool:
+    return is_group_aggregate(node) and _is_plain_sum(node)
 
 
 _RENDERERS: dict[type[Scalar], Callable[[Any], str]] = {

@@ -17,7 +17,6 @@ import pyarrow as pa
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.casts import engine_type
 from dsdb.sql.duckdb.large_values import engine_tables
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar
@@ -61,7 +60,7 @@ class QueryPrinter(NamedTuple):
     condition: Render
 
     def query(self, query: Query) -> str:
-        """Print a query.  Raises FeatureNotSupportedError, and the errors of the values of a long VALUES."""
+        """Print a query.  Raises the errors of the values of a long VALUES."""
         if isinstance(query, Select):
             body = self._select(query)
         else:
@@ -79,8 +78,6 @@ class QueryPrinter(NamedTuple):
         return engine_sort_key(self.value(value), value.type)
 
     def _common_table(self, cte: CommonTable) -> str:
-        if cte.recursion is not None and (type_ := cte.recursion.keyed_type) is not None:
-            raise FeatureNotSupportedError(f"a recursive UNION of type {type_} is not supported here", hint="Use UNION ALL.")
         return f"{_alias(cte)} AS {_MATERIALIZED[cte.is_materialized]}({self.query(cte.query)})"
 
     def _select(self, select: Select) -> str:

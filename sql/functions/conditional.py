@@ -53,13 +53,13 @@ def _engine_extreme(name: str, choose: Callable[..., Any]) -> EngineRule:
 
 
 def _nullif(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, Any], Any]:
-    key = comparison_key(types[0]) or (lambda value: value)
+    key = comparison_key(types[0], only_equality=True) or (lambda value: value)
     return lambda left, right: None if left is not None and right is not None and key(left) == key(right) else left
 
 
 def _engine_nullif(call: PrintedCall) -> str:
     (left, right), result = call.operands, call.result
-    if result.has_sort_key:
+    if result.has_spellings:
         return f"(CASE WHEN {engine_sort_key(left, result)} = {engine_sort_key(right, result)} THEN NULL ELSE {left} END)"
     return f"nullif({left}, {right})"
 

@@ -209,7 +209,7 @@ class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
 
     stages: plans them at the first call.  results: the types of its columns.  is_correlated: it may need arguments.
     by_rows: plans the same query for the row executor, which decides if the engine fails.
-    is_guarded: the engine may fail in a sub-query that no row needs (`dsdb.sql.duckdb.guards`).
+    is_guarded: the engine may fail in a sub-query that no row needs (`dsdb.sql.duckdb.evaluation_order`).
     """
 
     results: tuple[ResultColumn, ...]

@@ -138,7 +138,7 @@ def _has_reduction(body: Select) -> bool:
 
 
 def _may_pass_spellings(body: Select) -> bool:
-    """Tell whether a sub-query uses a key of GROUP BY for which the engine needs a further column (`engine_rewrites.outer_spellings`)."""
+    """Tell whether a sub-query uses a key of GROUP BY for which the engine needs a further column (`dsdb.sql.duckdb.rewrites`)."""
     names = column_names([key for key in group_keys(body.group) if has_unseen_spellings(key.type)])
     return bool(names) and not names.isdisjoint(column_names(node for node in own_nodes(*body.results) if isinstance(node, SubQuery)))
 

@@ -1,9 +1,13 @@
 """Prints mode, percentile_cont and percentile_disc for the engine.
 
 The engine's own functions order values as they are, and take a flat list of fractions without NULL.  So values that have a sort key are
-paired with it, and the results for other arrays of fractions are put into their places afterwards.
+paired with it, and the results for other arrays of fractions are put into their places afterwards.  Python takes the fractions that
+are not constant, and interpolates intervals.
 """
 
+import math
+from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NumericOutOfRangeError
@@ -13,7 +17,6 @@ from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
 from dsdb.sql.types.engine_operands import PrintedCall, render_constant
 from dsdb.sql.types.sql_type import DOUBLE, INT, INTERVAL, SqlType, array_of
 from dsdb.storage.arrays import Array, map_items
-from dsdb.storage.datum import Interval
 
 ENGINE_NAMES = {
     **{name: name for name in ("mode", "percentile_cont", "percentile_disc")},
@@ -37,9 +40,7 @@ def engine_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str
     """Print a call.  fractions: its printed argument, if it has one."""
     value, key, direction, type_, clause = ordered
     if type_.plain == INTERVAL and ENGINE_NAMES[name] == "percentile_cont":
-        types = [array_of(DOUBLE), array_of(INTERVAL)] if name.isupper() else [DOUBLE, array_of(INTERVAL)]
-        values = f"list({value} ORDER BY {key} {direction}){clause}"
-        return _engine_interpolated(PrintedCall.of([fractions, values], types, array_of(INTERVAL) if name.isupper() else INTERVAL))
+        return python_percentiles(name, fractions, ordered, array_of(INTERVAL) if name.isupper() else INTERVAL)
     if key == value:
         return f"{ENGINE_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"
     if name == "mode":
@@ -62,24 +63,51 @@ def engine_percentiles(name: str, fractions: Array, ordered: OrderedValues, resu
     return _engine_picked(PrintedCall.of([found, places], [result, array_of(INT)], result))
 
 
+def python_percentiles(name: str, fractions: str, ordered: OrderedValues, result: SqlType) -> str:
+    """Print a call that passes the sorted values of each group to Python.  They must not be arrays."""
+    value, key, direction, type_, clause = ordered
+    values = f"list_filter(list({value} ORDER BY {key} {direction}){clause}, lambda item: item IS NOT NULL)"
+    rule = _engine_discrete if ENGINE_NAMES[name] == "percentile_disc" else _engine_of_floats if type_.is_float else _engine_of_intervals
+    return rule(
+        PrintedCall.of(
+            [fractions, values],
+            [array_of(DOUBLE) if name.isupper() else DOUBLE, array_of(type_.plain if type_.plain == INTERVAL else type_)],
+            result,
+        )
+    )
+
+
 def _picked(values: Array, places: Array) -> Array:
     return map_items(values.__getitem__, places)
 
 
-def _interpolated(fractions: Any, intervals: Array) -> Any:
-    """Return percentile_cont of sorted intervals, for a fraction or an array of them.  The engine's own would convert their months."""
-    values: list[Any] = [each for each in intervals if each is not None]
+def _percentiles(at: Callable[[list[Any], float], Any], fractions: Any, items: Array) -> Any:
+    """Return the percentile of sorted items for a fraction, or for each one in an array."""
+    values = [each for each in items if each is not None]
 
-    def at(fraction: float) -> Interval:
+    def checked(fraction: float) -> Any:
         if not 0 <= fraction <= 1:
             raise NumericOutOfRangeError(f"percentile value {fraction:g} is not between 0 and 1")
-        place, share = divmod(fraction * (len(values) - 1), 1)
-        low, high = values[int(place)], values[int(place) + (share > 0)]
-        months, days, clock = scale_interval((high[0] - low[0], high[1] - low[1], high[2] - low[2]), share)
-        return low[0] + months, low[1] + days, low[2] + clock
+        return at(values, fraction)
 
-    return None if not values else at(fractions) if isinstance(fractions, float) else map_items(at, fractions)
+    return None if not values else checked(fractions) if isinstance(fractions, float) else map_items(checked, fractions)
 
 
-_engine_interpolated = engine_rule("percentiles of intervals", strict_maker(lambda *_: _interpolated))
+def _discrete(values: list[Any], fraction: float) -> Any:
+    return values[max(math.ceil(fraction * len(values)) - 1, 0)]
+
+
+def _interpolated(values: list[Any], fraction: float) -> Any:
+    """Interpolate floats or intervals.  The engine would convert the months of intervals."""
+    place, share = divmod(fraction * (len(values) - 1), 1)
+    low, high = values[int(place)], values[int(place) + (share > 0)]
+    if isinstance(low, float):
+        return low + (high - low) * share if share else low
+    months, days, clock = scale_interval((high[0] - low[0], high[1] - low[1], high[2] - low[2]), share)
+    return low[0] + months, low[1] + days, low[2] + clock
+
+
+_engine_of_intervals = engine_rule("percentiles of intervals", strict_maker(lambda *_: partial(_percentiles, _interpolated)))
+_engine_of_floats = engine_rule("percentiles of floats", strict_maker(lambda *_: partial(_percentiles, _interpolated)))
+_engine_discrete = engine_rule("discrete percentiles", strict_maker(lambda *_: partial(_percentiles, _discrete)))
 _engine_picked = engine_rule("picked items", strict_maker(lambda *_: _picked))

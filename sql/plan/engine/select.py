@@ -30,6 +30,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.duckdb.rewrites import rewrite_for_engine
 from dsdb.sql.ir.properties import is_grouped, is_volatile, window_calls
 from dsdb.sql.ir.relational import Output, Query, Select, TableInput
 from dsdb.sql.ir.rewriting import column_names, nodes_in, written_order
@@ -41,7 +42,6 @@ from dsdb.sql.plan.engine.join_keys import KeyEdge, edges_to, key_edges
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.engine.partition_groups import GroupSource, PartitionGroup, with_groups
 from dsdb.sql.plan.engine.repartition import repartition_blocks
-from dsdb.sql.plan.engine_rewrites.passes import rewrite_for_engine
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import NUMERIC

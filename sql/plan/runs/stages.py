@@ -16,8 +16,7 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.sql.duckdb.large_values import large_values_as_tables
-from dsdb.sql.duckdb.printer import ENGINE, engine_output, engine_sql
-from dsdb.sql.duckdb.shared_summands import with_shared_summands
+from dsdb.sql.duckdb.printer import ENGINE, engine_output, engine_sql, with_shared_summands
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.functions import decimals
 from dsdb.sql.ir.evaluate import compile_scalar

@@ -21,7 +21,7 @@ from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.virtual.indexes import layout_of
-from dsdb.sql.duckdb.guards import has_guarded_query
+from dsdb.sql.duckdb.evaluation_order import has_guarded_query
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
 from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten

@@ -14,7 +14,7 @@ import msgspec
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.duckdb.guards import has_guarded_query
+from dsdb.sql.duckdb.evaluation_order import has_guarded_query
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.ir.relational import (
     CommonTable,

@@ -17,20 +17,19 @@ import msgspec
 
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.duckdb.support import needs_lazy_steps, supports
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.ir.properties import has_effects, has_volatile, reads_session
-from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, Select, TableInput, ValuesList
-from dsdb.sql.ir.rewriting import Tree, column_names, find_relations, free_columns, nodes_in, relations_in
+from dsdb.sql.ir.relational import Block, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
+from dsdb.sql.ir.rewriting import Tree, column_names, find_relations, nodes_in, relations_in
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar, SortKey, column, column_of
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.partition_groups import GROUPS_MAX, groups_of
-from dsdb.sql.plan.engine_rewrites.draws import only_extends
 from dsdb.sql.plan.estimates.index_statistics import index_statistics
 from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, distinct_left
 from dsdb.sql.plan.operators import Arguments, EngineWork, Operator
-from dsdb.sql.plan.tree.recursions import needs_lazy_steps
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
@@ -270,15 +269,6 @@ def rows_id_of(table: TableDescriptor) -> int:
     return table.table_id if table.partition_key is None and table.partition_of is None else -1
 
 
-def _needed_as_parameters(selects: Sequence[Select]) -> list[Scalar]:
-    """Return the scalars of some SELECTs in which the engine takes no column of an outer row.
-
-    It refuses one in LIMIT and OFFSET.  And it runs a sub-query once for all outer rows with equal values, which would share their draws.
-    """
-    joined = [join.item.inputs()[0] for select in selects for join in select.joins if only_extends(join)]
-    return [each for select in selects for each in (*select.counts, *(() if select in joined else select.runs_for))]
-
-
 class WithQuery(NamedTuple):
     """A query of WITH, which runs once."""
 
@@ -335,16 +325,13 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         return has_volatile(node) or any(has_volatile(each) for source in sources for each in source.filters)
 
     def suits_engine(self, node: Tree) -> bool:
-        """Tell whether the engine can run a query on its own."""
-        lazy = self.planning.lazy_recursions
-        if lazy and any(cte.name in lazy for cte in find_relations(node, CommonTable)):
-            return False
+        """Tell whether the engine supports a tree, and one run of stages can give it all its inputs."""
         trees = [self.planning.sources[table.name].tree for table in find_relations(node, TableInput)] if self.planning.has_trees else []
-        if any(tree is not None and len(tree.memo(groups_of)) > GROUPS_MAX for tree in trees):
+        if trees and any(tree is not None and len(tree.memo(groups_of)) > GROUPS_MAX for tree in trees):
             return False
-        if not all(self.outer.keys() >= free_columns(each) for each in _needed_as_parameters(find_relations(node, Select))):
-            return False
-        return not self.ctes_in(node) and not has_effects(node) and not any(self.read_present(node))
+        return (
+            supports(node, self.outer.keys(), self.planning.lazy_recursions) and not self.ctes_in(node) and not any(self.read_present(node))
+        )
 
     def read_present(self, node: Tree) -> list[bool]:
         """Tell for each table of a tree whether it is read at another time than this scope's; [] if all are read at one."""

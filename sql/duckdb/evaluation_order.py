@@ -1,4 +1,6 @@
-"""Keeps the engine from evaluating an operand that may fail for the rows that another operand excludes.
+"""Controls for which rows, and how often, the engine evaluates an operand.
+
+A *guard* keeps it from evaluating an operand that may fail for the rows that another operand excludes:
 
     n <> 0 AND 1 / n > 1              ─▶   CASE WHEN NOT n <> 0 THEN FALSE ELSE n <> 0 AND 1 / n > 1 END
     coalesce(a, 1 / n)                ─▶   CASE WHEN a IS NOT NULL THEN a ELSE 1 / n END
@@ -6,24 +8,37 @@
 
 The engine evaluates only the branches of CASE lazily, and AND and OR only in conditions.  It never does so for a sub-query, which it runs
 as a join.  If a query with such a sub-query fails, the row executor runs it again (`EngineQuery.by_rows`).
+
+A *draw* is a volatile call without an effect.  A lambda makes the engine evaluate it once, although its SQL has several copies of it:
+
+    nullif(random(), 0)               ─▶   list_transform([{v0: random()}], lambda drawn: nullif(drawn.v0, 0))[1]
+
+Not here: draws in the arguments of aggregates and in sort keys (`rewrites`).
 """
 
 from collections.abc import Sequence
 
-from dsdb.sql.ir.properties import is_harmless, is_volatile
-from dsdb.sql.ir.relational import Block, Query, Select, SubQuery, own_nodes
-from dsdb.sql.ir.rewriting import find_relations, has_node, has_query, relations_in
+from dsdb.sql.duckdb.large_values import large_values_in_text
+from dsdb.sql.functions import FunctionKind
+from dsdb.sql.functions.aggregates.ordered_sets import ENGINE_NAMES
+from dsdb.sql.ir.properties import is_draw, is_harmless, is_volatile, origin_of
+from dsdb.sql.ir.relational import Block, Quantified, Query, Select, SubQuery, own_nodes
+from dsdb.sql.ir.rewriting import find_relations, has_node, has_query, nodes_in, relations_in, rewritten
 from dsdb.sql.ir.scalars import (
     AggregateCall,
     And,
+    Call,
     Case,
+    CellValue,
     Coalesce,
     ColumnRef,
+    EngineText,
     Or,
     Render,
     Scalar,
     case_of,
     constant,
+    engine_text,
     flattened,
     with_sorted_values,
 )
@@ -86,9 +101,49 @@ def filtered_call(call: AggregateCall) -> AggregateCall:
         is_computed = not isinstance(value, ColumnRef) and has_node(value, ColumnRef)
         return case_of([(condition, value)], constant(None, value.type), value.type) if is_computed else value
 
-    return call.with_arguments(list(map(guarded, call.arguments))).with_order(with_sorted_values(call.order, guarded))
+    # The fraction of a percentile belongs to the group, not to a row.
+    arguments = call.arguments if call.name in ENGINE_NAMES else list(map(guarded, call.arguments))
+    return call.with_arguments(arguments).with_order(with_sorted_values(call.order, guarded))
 
 
 def _may_differ(node: Scalar) -> bool:
     """Tell whether a second copy of a node may have another value, or costs a query."""
     return isinstance(node, SubQuery) or is_volatile(node)
+
+
+# ---- Draws ----
+
+
+def engine_with_draws(node: Scalar, render: Render) -> str | None:
+    """Print a scalar as a lambda over its draws; None if it has no draw as an operand.
+
+    A lambda cannot contain sub-queries, aggregates or windows, so these are passed in as well.
+    """
+    if _is_passed(node) or not _has_draw(node):
+        return None
+    fields: dict[object, tuple[str, str]] = {}
+
+    def replace(part: Scalar) -> Scalar | None:
+        if not _is_passed(part):
+            return None
+        text = render(part)
+        name, _ = fields.setdefault((origin_of(part), text), (f"v{len(fields)}", text))
+        return engine_text(f"drawn.{name}", part.type)
+
+    body = rewritten(node, replace)
+    with large_values_in_text():
+        return f"list_transform([{{{', '.join([f'{name}: {text}' for name, text in fields.values()])}}}], lambda drawn: {render(body)})[1]"
+
+
+def _has_draw(node: Scalar) -> bool:
+    """Tell whether a draw is passed to the lambda of a scalar, by itself or in a sub-query."""
+    if isinstance(node, SubQuery | Quantified):
+        return any(map(is_draw, nodes_in(node)))
+    return is_draw(node) if _is_passed(node) else any(map(_has_draw, node.operands))
+
+
+def _is_passed(node: Scalar) -> bool:
+    """Tell whether a node is evaluated outside the lambda."""
+    if isinstance(node, Call):
+        return is_draw(node) or node.overload.kind is not FunctionKind.SCALAR
+    return isinstance(node, ColumnRef | CellValue | EngineText | SubQuery | Quantified)
