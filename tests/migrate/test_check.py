@@ -12,6 +12,7 @@ from psycopg.conninfo import make_conninfo
 from dsdb.cli.migrate import definitions
 from dsdb.cli.migrate.check import check, of_tables, of_way_back
 from dsdb.cli.migrate.migration import Migration
+from dsdb.cli.migrate.publication import Publication
 from dsdb.cli.migrate.relations import relations_of
 from dsdb.cli.migrate.routines import path_users
 from dsdb.cli.migrate.schema import dump_schema, find_pg_dump
@@ -177,3 +178,24 @@ def test_the_grants_of_one_membership_are_joined(monkeypatch: pytest.MonkeyPatch
 def test_a_partition_that_postgres_13_lists_twice_has_its_columns_once() -> None:
     rows = [["7", "p", "public", "leaf", "r", None, name, "23", "-1", None] for name in ("id", "id", "n", "n")]
     assert _table_of(rows).columns == (("id", 23, -1), ("n", 23, -1))
+
+
+def test_odd_settings_change_neither_a_dump_nor_a_check(source: Server) -> None:
+    run(source.conninfo(), f"{NAMED}; CREATE TABLE t (n int CHECK (indirect(n)), b bytea DEFAULT '\\x00'); INSERT INTO t VALUES (1)")
+    before = dump_schema(source)
+    source.rows("ALTER DATABASE shop SET bytea_output = escape; ALTER DATABASE shop SET search_path = nowhere")
+    source.close()
+    assert dump_schema(source) == before
+    assert not list(find_violations(source, relations_of(source)))
+
+
+def test_only_a_table_that_becomes_unlogged_leaves_the_publication(source: Server) -> None:
+    tables = ["app.t", "public.t", 'public."O ""k"']
+    source.rows("; ".join(["CREATE SCHEMA app", *[f"CREATE TABLE {name} (id int PRIMARY KEY)" for name in tables]]))
+    before, publication = dump_schema(source), Publication("dsdb_migrate_0123456789ab", publisher=source, subscriber=source)
+    publication.cover(relations_of(source))
+    assert dump_schema(source) == before
+    run(source.conninfo(), "ALTER TABLE t ADD n int; ALTER TABLE ONLY T SET UNLOGGED")
+    assert publication.tables() == {tables[0], tables[2]}
+    run(source.conninfo(), f"DO $$BEGIN EXECUTE 'alter table {tables[2]} set ' || 'unlogged'; END$$")
+    assert publication.tables() == {tables[0]}

@@ -44,6 +44,6 @@ def test_a_move_goes_through_deploys_partitions_and_changed_roles() -> None:
 def test_a_move_from_postgres_18_has_generated_columns_forced_policies_and_made_roles() -> None:
     if (programs := find_newer()) is None:
         pytest.skip(f"{NEWER_VARIABLE} names no PostgreSQL 18")
-    plan = "generated forced_policy made_roles timeouts add_generated_column switch"
+    plan = "generated forced_policy made_roles timeouts add_generated_column unlog_table virtual_column switch"
     with contextlib.closing(Servers()) as servers:
         live(servers, programs, 1, plan.split(), pause_limit_s=120, say=print)

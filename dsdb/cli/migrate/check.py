@@ -123,7 +123,8 @@ def _of_rights(source: Server, relations: Sequence[Relation]) -> Iterator[Findin
         return
     superuser = "Or connect as a superuser."
     problem = f"{user} may not create an event trigger, so a table that loses its key during the move would refuse UPDATEs and DELETEs"
-    yield Finding(problem, f"Give a table REPLICA IDENTITY FULL before you drop its key. {superuser}", is_blocking=False)
+    remedy = "Give a table REPLICA IDENTITY FULL before you drop its key, and take it out of the publication before SET UNLOGGED."
+    yield Finding(problem, f"{remedy} {superuser}", is_blocking=False)
     if not replicates:
         yield Finding(f"{user} may not replicate", f"Run ALTER ROLE {user} REPLICATION. {superuser}")
     if not owns_database:

@@ -6,7 +6,8 @@ A partitioned table is listed as a whole if it has a primary key, which gives ea
 
 Invariants:
 - The publication never makes a statement fail at the publisher.  With FOR ALL TABLES, a new table without a key would refuse its UPDATEs.
-  A table that loses its key is sent with whole rows: dsdb does that for a migration, and PostgreSQL gets an event trigger.
+  A table that loses its key is sent with whole rows: dsdb does that for a migration, and PostgreSQL gets event triggers.
+  These also take out a table that PostgreSQL could no longer publish.  The switch then asks for a new copy of it.
 - PostgreSQL knows a row by one name for as long as its table stays published.  It would lose the changes that come under another.
 """
 
@@ -23,37 +24,72 @@ _VIA_ROOT = "publish_via_partition_root, truncate_as_delete"
 _OF_OLDER_NODES = ("42601", "0A000")
 """A node of release 0.4 does not know the second option, and a newer one refuses it while such a node runs."""
 
-_KEEP_IDENTITIES = f"""
+_NAME = r'(?:"[^"]*")+|[\w$]+'
+_SET_UNLOGGED = rf"ALTER\s+TABLE\s+(?:IF\s+EXISTS\s+)?(?:ONLY[\s(]+)?(?:(?:{_NAME})\s*\.\s*)*({_NAME})[^;]*SET\s+UNLOGGED"
+_MAY_OWN = "pg_has_role(session_user, relowner, 'MEMBER')"
+"""The triggers run as a superuser.  They trust the session's text and settings only about its own tables."""
+_REMEMBERED = (
+    f"ARRAY(SELECT oid FROM pg_class WHERE oid::text = ANY (string_to_array(current_setting('{OWN_NAME}.%s', true), ',')) AND {_MAY_OWN})"
+)
+_LISTED = "SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = '{name}'"
+_BEFORE_DDL = f"""
     DECLARE
-        widened text[] := string_to_array(current_setting('{OWN_NAME}.widened', true), ',');
-        one record;
+        context text; one regclass; lifted oid[];
+    BEGIN
+        IF current_setting('{OWN_NAME}.is_widening', true) = 'on' THEN RETURN; END IF;
+        GET DIAGNOSTICS context = PG_CONTEXT;
+        FOR one IN
+            SELECT DISTINCT c.oid FROM regexp_matches(concat(context, ';', current_query()), '{_SET_UNLOGGED}', 'gi') AS named
+            JOIN pg_class c ON relname IN (lower(named[1])::name, replace(substring(named[1] FROM '^"(.*)"'), '""', '"')::name)
+            WHERE c.oid IN ({_LISTED}) AND {_MAY_OWN}
+        LOOP
+            EXECUTE format('ALTER PUBLICATION {{name}} DROP TABLE ONLY %s', one);
+            lifted := lifted || one::oid;
+        END LOOP;
+        PERFORM set_config('{OWN_NAME}.lifted', concat(array_to_string(lifted, ',')), true);
+    END"""
+"""Takes out the tables that ALTER TABLE may make unlogged, which PostgreSQL refuses for a published one.  It shows only the text of the
+statement at this point, so the choice may be too wide.  `_AFTER_DDL` puts back those that are still logged, in the same transaction."""
+_AFTER_DDL = f"""
+    DECLARE
+        widened oid[]; one record; listed regclass;
     BEGIN
         IF current_setting('{OWN_NAME}.is_widening', true) = 'on' OR tg_tag = 'CREATE TABLE' AND NOT EXISTS (
             SELECT FROM pg_event_trigger_ddl_commands() JOIN pg_class c ON c.oid = objid WHERE relispartition) THEN RETURN; END IF;
         PERFORM set_config('{OWN_NAME}.is_widening', 'on', true);
+        FOR listed IN SELECT oid FROM pg_class WHERE oid = ANY ({_REMEMBERED % "lifted"}) AND relpersistence = 'p' LOOP
+            EXECUTE format('ALTER PUBLICATION {{name}} ADD TABLE ONLY %s', listed);
+        END LOOP;
+        widened := {_REMEMBERED % "widened"};
         FOR one IN
-            WITH RECURSIVE published (oid) AS (
-                SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = '{{name}}'
-                UNION SELECT inhrelid FROM pg_inherits JOIN published p ON p.oid = inhparent)
-            SELECT c.oid, relreplident FROM published JOIN pg_class c USING (oid) LEFT JOIN pg_index ON indrelid = c.oid
-                AND indisvalid AND indimmediate AND relreplident <> 'n'
+            WITH RECURSIVE published (oid) AS ({_LISTED} UNION SELECT inhrelid FROM pg_inherits JOIN published p ON p.oid = inhparent)
+            SELECT c.oid::regclass, relreplident, indrelid IS NOT NULL AS has_key,
+                EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v' AND NOT attisdropped) AS has_virtual
+            FROM (TABLE published UNION SELECT unnest(widened)) AS tables JOIN pg_class c USING (oid)
+            LEFT JOIN pg_index ON indrelid = c.oid AND indisvalid AND indimmediate AND relreplident <> 'n'
                 AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END
-            WHERE relkind = 'r' AND relpersistence = 'p' AND pg_has_role(relowner, 'USAGE')
-            AND CASE relreplident WHEN 'f' THEN indrelid IS NOT NULL AND c.oid::text = ANY (widened) ELSE indrelid IS NULL END
+            WHERE relkind = 'r' AND relpersistence = 'p' AND (relreplident = 'f' OR indrelid IS NULL)
         LOOP
-            IF one.relreplident = 'f' THEN
-                EXECUTE format('ALTER TABLE %s REPLICA IDENTITY DEFAULT', one.oid::regclass);
-                widened := array_remove(widened, one.oid::text);
-            ELSE
-                EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL', one.oid::regclass);
-                RAISE NOTICE 'dsdb migrate gives % REPLICA IDENTITY FULL, because it is published and has no key', one.oid::regclass;
-                IF one.relreplident = 'd' THEN widened := widened || one.oid::text; END IF;
+            IF one.has_key AND one.oid = ANY (widened) THEN
+                EXECUTE format('ALTER TABLE %s REPLICA IDENTITY DEFAULT', one.oid);
+                widened := array_remove(widened, one.oid::oid);
+            ELSIF one.has_virtual THEN
+                FOR listed IN {_LISTED} AND (prrelid = one.oid OR prrelid IN (SELECT pg_partition_ancestors(one.oid))) LOOP
+                    EXECUTE format('ALTER PUBLICATION {{name}} DROP TABLE ONLY %s', listed);
+                    RAISE NOTICE 'dsdb migrate stops following %, because % has a virtual column but no identity key', listed, one.oid;
+                END LOOP;
+            ELSIF one.relreplident <> 'f' THEN
+                EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL', one.oid);
+                RAISE NOTICE 'dsdb migrate gives % REPLICA IDENTITY FULL, because it is published and has no key', one.oid;
+                IF one.relreplident = 'd' THEN widened := widened || one.oid::oid; END IF;
             END IF;
         END LOOP;
-        PERFORM set_config('{OWN_NAME}.widened', array_to_string(widened, ','), false), set_config('{OWN_NAME}.is_widening', '', true);
+        PERFORM set_config('{OWN_NAME}.widened', array_to_string(widened, ','), false), set_config('{OWN_NAME}.lifted', '', true),
+            set_config('{OWN_NAME}.is_widening', '', true);
     END"""
 """Gives REPLICA IDENTITY FULL to the published tables that DDL has left without an identity.  It undoes that if the same session adds a
-primary key, so that replacing a key leaves both schemas equal.  It runs with the rights of that session, and locks no other table."""
+primary key, so that replacing a key leaves both schemas equal.  PostgreSQL 18 cannot send whole rows that have a virtual column, so such a
+table leaves the publication.  It locks no other table."""
 _TAGS = "'ALTER TABLE', 'CREATE TABLE', 'DROP INDEX', 'DROP TYPE', 'DROP DOMAIN', 'DROP COLLATION', 'DROP EXTENSION', 'DROP SCHEMA'"
 """The commands that can remove a key, also by CASCADE, or add a partition without one."""
 
@@ -72,27 +108,31 @@ class Publication:
             self._create(is_via_root=publisher.is_dsdb and bool(roots))
         if publisher.version >= _VERSION_OF_GENERATED_COLUMNS:
             publisher.rows(f"ALTER PUBLICATION {self._name} SET ({_GENERATED})")
-        self._keep_identities()
+        self._watch_ddl()
         listed = self._listed()
         if (names := self._to_list(wanted, roots, listed)) != listed:
             change = f"SET TABLE {', '.join(sorted(names))}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
             publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
 
     def drop(self) -> None:
-        """Drop the publication and its event trigger."""
+        """Drop the publication and its event triggers."""
         self._publisher.rows(f"DROP PUBLICATION IF EXISTS {self._name}")
         if not self._publisher.is_dsdb:
             self._publisher.rows(f"DROP SCHEMA IF EXISTS {self._name} CASCADE")
 
-    def _keep_identities(self) -> None:
-        """Create the event trigger, which only a superuser may."""
+    def _watch_ddl(self) -> None:
+        """Create the event triggers, which only a superuser may.  They replace the one of an earlier version."""
         publisher, name = self._publisher, self._name
-        if not publisher.is_dsdb and publisher.value(f"SELECT current_setting('is_superuser')::bool AND to_regnamespace('{name}') IS NULL"):
-            publisher.rows(f"""
-                CREATE SCHEMA {name};
-                CREATE FUNCTION {name}.keep_identities() RETURNS event_trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-                    AS $${_KEEP_IDENTITIES.format(name=name)}$$;
-                CREATE EVENT TRIGGER {name} ON ddl_command_end WHEN TAG IN ({_TAGS}) EXECUTE FUNCTION {name}.keep_identities()""")
+        is_missing = f"NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = '{name}_start')"
+        if publisher.is_dsdb or not publisher.value(f"SELECT current_setting('is_superuser')::bool AND {is_missing}"):
+            return
+        triggers = [
+            f"""CREATE FUNCTION {name}.at_{event}() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER
+                SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on AS $${body.format(name=name)}$$;
+            CREATE EVENT TRIGGER {name}_{event} ON ddl_command_{event} WHEN TAG IN ({tags}) EXECUTE FUNCTION {name}.at_{event}()"""
+            for event, body, tags in (("start", _BEFORE_DDL, "'ALTER TABLE'"), ("end", _AFTER_DDL, _TAGS))
+        ]
+        publisher.rows("; ".join([f"DROP SCHEMA IF EXISTS {name} CASCADE; CREATE SCHEMA {name}", *triggers]))
 
     def _create(self, *, is_via_root: bool) -> None:
         try:

@@ -28,7 +28,7 @@ _OPTIONS = (
 )
 _RESTRICT = re.compile(r"^\\restrict (\w+)$", re.MULTILINE)
 """A command for psql, which the dump ends with `\\unrestrict` and the same key."""
-_OF_MIGRATION = re.compile(rf"(?:SCHEMA|FUNCTION|TRIGGER) {OWN_SCHEMAS}\b")
+_OF_MIGRATION = re.compile(rf"(?:SCHEMA|FUNCTION|TRIGGER) {OWN_SCHEMAS}(?:_start|_end)?\b")
 _OF_SESSION = re.compile(r"SET |SELECT pg_catalog\.set_config")
 _OF_RIGHTS = re.compile(r"GRANT |REVOKE |ALTER DEFAULT PRIVILEGES |(?:RE)?SET SESSION AUTHORIZATION")
 """Rights are compared and carried together with the roles."""
@@ -58,8 +58,8 @@ def dump_schema(server: Server) -> list[str]:
     environment = os.environ | {"PGPASSWORD": server.parameters.get("password", ""), "PGAPPNAME": OWN_NAME}
     # pg_dump turns off only the timeouts that it expects of the server's version.
     timeouts = server.column("SELECT name FROM pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout')")
-    # It prints times in the session's zone, which may differ between the servers.
-    settings = ["-c timezone=UTC", *[f"-c {name}=0" for name in timeouts]]
+    # It prints times and bytes by the session's settings, which the servers may not have or follow alike.
+    settings = ["-c timezone=UTC -c bytea_output=hex", *[f"-c {name}=0" for name in timeouts]]
     options = " ".join([server.parameters.get("options", os.environ.get("PGOPTIONS", "")), *settings])
     conninfo = conninfo_of(server.conninfo(without=("password", "sslpassword", "target_session_attrs")), options=options.strip())
     done = subprocess.run([program, *_OPTIONS, "--dbname", conninfo], env=environment, capture_output=True, check=False)

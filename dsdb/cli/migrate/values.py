@@ -38,6 +38,8 @@ _DOUBTFUL_CHECKS = """
         OR EXISTS (SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND refclassid = 'pg_proc'::regclass))
     ORDER BY 1, 3"""
 """The checks of tables and of their columns' domains that stored rows may violate: NOT VALID, or with the time or a user's function."""
+_ADD_PUBLIC = "SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), 'public'), true)"
+"""dsdb's subscription finds names in `public`, also if the database's own path lacks it."""
 
 
 class Sample(msgspec.Struct, frozen=True):
@@ -78,7 +80,7 @@ def find_violations(postgres: Server, tables: Sequence[Relation], rows_from: Ser
         found = Violation(names[oid], owner, constraint, is_validated, f"SELECT * FROM {rows} WHERE NOT ({condition})")
         try:
             with source.transaction(is_trial=True):
-                source.rows("SET TRANSACTION READ ONLY; SET LOCAL search_path TO DEFAULT")
+                source.rows(f"SET TRANSACTION READ ONLY; SET LOCAL search_path TO DEFAULT; {_ADD_PUBLIC}")
                 is_violated = source.value(f"SELECT EXISTS ({found.query})")
         except ServerError as error:
             if error.is_lost:

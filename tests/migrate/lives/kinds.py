@@ -268,6 +268,32 @@ def drop_key(life: Life) -> None:
 
 
 @step
+def unlog_table(life: Life) -> None:
+    """A followed table becomes unlogged, perhaps just for a load.  The application does not write it, because a crash empties it."""
+    name, other = _fresh(life, "public.staged"), life.rng.choice(sorted(life.tables))
+    life.deploy(f"CREATE TABLE {name} (id int PRIMARY KEY)")
+    life.achieve(lambda: life.migrate("--copy-again", name))
+    unlog = f"ALTER TABLE IF EXISTS {name} ALTER id SET DEFAULT 1, SET UNLOGGED"
+    life.deploy(life.rng.choice([f"ALTER TABLE {other} ALTER n DROP DEFAULT; {unlog}", f"DO $$BEGIN EXECUTE lower('{unlog}'); END$$"]))
+    life.at_leader(f"INSERT INTO {name} VALUES (1), (2); DELETE FROM {name} WHERE id = 1")
+    if life.rng.random() < 0.5:
+        life.deploy(f"ALTER TABLE {name} SET LOGGED")
+    life.still_tables.append(name)
+
+
+@step
+def virtual_column(life: Life) -> None:
+    """A table is written while it has a virtual column and no key.  dsdb lacks such columns, so the deploy is taken back."""
+    if life.version < 18 or life.dsdb_leads:
+        return
+    table = life.rng.choice([name for name in ("users", "events") if f"public.{name}" in life.tables])
+    alter, changes = f"ALTER TABLE {table}", life.writer.changes(f"public.{table}")
+    first, second = life.rng.sample(["ADD shown int GENERATED ALWAYS AS (n + 1) VIRTUAL", f"DROP CONSTRAINT {table}_pkey"], 2)
+    life.at_leader(f"{alter} {first}; COMMIT; {alter} {second}; COMMIT; {changes}; COMMIT; {alter} DROP shown, ADD PRIMARY KEY (id)")
+    life.achieve(life.migrate)
+
+
+@step
 def forgotten_deploy(life: Life) -> None:
     life.owed.append(f"CREATE INDEX {_fresh(life, 'i')} ON users (n)")
     life.at_leader(life.owed[-1])
@@ -356,7 +382,7 @@ def euro(life: Life) -> None:
     if not code or "--restart-way-back" not in said:
         raise FaultError(f"the way back is stuck, and the check does not say what to do:\n{said}")
     life.at_leader("DELETE FROM users WHERE id = -1")
-    life.migrate("--restart-way-back")
+    life.achieve(lambda: life.migrate("--restart-way-back"))
     life.wait_equal("after a restart of the way back", ["public.ledger"])
 
 
