@@ -44,7 +44,10 @@ STOP_S = 30.0
 PROCESSES = "tests/cluster/"
 """Tests of real processes."""
 SIMULATORS = "tests/sim/"
-FIRST = (PROCESSES, "tests/released/", SIMULATORS, "tests/applications/", "tests/lives/", "tests/differential/", "tests/sql/")
+FIRST = (
+    *(PROCESSES, "tests/released/", SIMULATORS, "tests/migrate/", "tests/applications/", "tests/lives/", "tests/differential/"),
+    *("tests/test_house.py", "tests/sql/"),
+)
 """These tests run first, so that no worker ends long after the others."""
 
 

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parent.parent
-DRIVERS = ("tests.migrate.moving_site", "tests.released.rolling_upgrade")
+DRIVERS = ("bench.everyday", "tests.migrate.moving_site", "tests.released.rolling_upgrade")
 """Modules that start dsdb processes."""
 MODULES = (
     *DRIVERS,
