@@ -10,6 +10,7 @@ Not here: how it is stored (`catalog_rows`), how a new version is made (`catalog
 
 import itertools
 from collections.abc import Container, Iterable, Mapping, Sequence
+from functools import cached_property
 from typing import Any, TypeAlias
 
 import msgspec
@@ -136,14 +137,20 @@ class Catalog:
         """Members with their present types, by id, as far as they were looked up."""
         # By kind and parent; roles and databases have none.  A name of members has a tuple of ids.
         self._by_name: dict[tuple[str, int], dict[str, Any]] = {("database", _NO_PARENT): {}}
-        self._mentioned: dict[_Mention, tuple[int, ...]] = {}
-        """Ids of the descriptors with each mention, ascending."""
         self._families: dict[int, tuple[TableDescriptor, ...]] = {}
         """Cache of `family`.  Later versions take it over, so that plans compare its answers by identity."""
         for kind, found in self._by_id.items():
-            for number, descriptor in found.items():
+            for descriptor in found.values():
                 _add_name(self._by_name.setdefault((kind, _parent_of(descriptor)), {}), descriptor)
-                _add_mentions(self._mentioned, _mentions(descriptor), number)
+
+    @cached_property
+    def _mentioned(self) -> dict[_Mention, tuple[int, ...]]:
+        """Ids of the descriptors with each mention, ascending.  The small catalogues that plans keep seldom need them."""
+        mentioned: dict[_Mention, tuple[int, ...]] = {}
+        for found in self._by_id.values():
+            for number, descriptor in found.items():
+                _add_mentions(mentioned, _mentions(descriptor), number)
+        return mentioned
 
     def role(self, name: str) -> RoleDescriptor | None:
         """Find a role by name, also a predefined one."""

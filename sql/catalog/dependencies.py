@@ -26,7 +26,7 @@ class RecordingCatalog(Catalog):
     """A catalogue that records look-ups and their results."""
 
     def __init__(self, catalog: Catalog) -> None:
-        self.__dict__.update(catalog.__dict__)
+        self.__dict__.update(catalog.__dict__, _mentioned=catalog._mentioned)
         self._lookups: dict[tuple[str, tuple[int | str, ...]], Any] = {}
         """By method and arguments."""
         self.read_columns: dict[int, set[int]] = {}
@@ -64,6 +64,7 @@ class RecordingCatalog(Catalog):
         )
         kept.temporary_schema_id = self.temporary_schema_id
         self.__dict__.update(kept.__dict__)
+        self.__dict__.pop("_mentioned", None)
 
     def _recorded(self, answer: T, method: str, *arguments: int | str) -> T:
         self._lookups[method, arguments] = answer

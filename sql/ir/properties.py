@@ -61,12 +61,25 @@ def reads_session(node: Scalar) -> bool:
 
 def has_effects(tree: Tree) -> bool:
     """Tell whether a tree locks or writes rows, or has a call with an effect."""
-    return any([node.overload.has_effect for node in nodes_in(tree) if isinstance(node, Call)]) or takes_locks(tree)  # noqa: C419
+    return _has_call_or_lock(tree, _has_effect)
 
 
 def has_volatile(tree: Tree) -> bool:
     """Tell whether a tree locks or writes rows, or has a volatile call."""
-    return Volatility.VOLATILE in [node.overload.volatility for node in nodes_in(tree) if isinstance(node, Call)] or takes_locks(tree)
+    return _has_call_or_lock(tree, is_volatile)
+
+
+def _has_effect(call: Call) -> bool:
+    return call.overload.has_effect
+
+
+def _has_call_or_lock(tree: Tree, test: Callable[[Call], bool]) -> bool:
+    has_queries = not isinstance(tree, Scalar)
+    for node in nodes_in(tree):
+        if isinstance(node, Call) and test(node):
+            return True
+        has_queries = has_queries or type(node) is SubQuery
+    return has_queries and takes_locks(tree)
 
 
 def takes_locks(tree: Tree) -> bool:

@@ -44,7 +44,9 @@ def find_relations(tree: Tree, class_: type[Node]) -> list[Node]:
 
 def nodes_in(tree: Tree) -> list[Scalar]:
     """Return the nodes of all scalars in a tree."""
-    nodes = own_nodes(tree) if isinstance(tree, Scalar) else []
+    nodes = [tree] if isinstance(tree, Scalar) else []
+    for node in nodes:
+        nodes += node.operands
     if not nodes or SubQuery in map(type, nodes):
         for relation in relations_in(tree):
             nodes += relation.scalar_nodes

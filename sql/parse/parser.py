@@ -23,18 +23,12 @@ from dsdb.sql.parse.commands import SimpleStatement, parse_command
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string
 from dsdb.sql.parse.schema.tables import CreateTableStatement, select_into
-from dsdb.sql.parse.session.calls import (
-    CallStatement,
-    ExecuteStatement,
-)
-from dsdb.sql.parse.session.cursors import (
-    CursorOptions,
-    take_cursor_options,
-)
+from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
+from dsdb.sql.parse.session.cursors import CursorOptions, take_cursor_options
 from dsdb.sql.parse.session.explain_options import ExplainOptions, take_explain_options
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.tokenizer import check_text, split_statements, tokenize
-from dsdb.sql.parse.trees import START, walk
+from dsdb.sql.parse.trees import least_position
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
 from dsdb.sql.text.fingerprint import Literals
 from dsdb.sql.text.keywords import word_set
@@ -112,8 +106,7 @@ def position_of(node: exp.Expr | None) -> int | None:
         first = first.this
     if first is not node and (position := position_of(first)) is not None:
         return position
-    starts = [start for start in map(START.get, walk(node)) if start is not None]
-    return min(starts) + 1 if starts else None
+    return least_position(node)
 
 
 def parse_statements(sql: str) -> list[ParsedStatement]:

@@ -90,6 +90,12 @@ def own_position(node: Expr) -> int | None:
     return None if start is None else start + 1
 
 
+def least_position(tree: Expr) -> int | None:
+    """Return the least position of the nodes in a tree; None if none has one."""
+    starts = [node._meta["start"] for node in walk(tree) if node._meta and "start" in node._meta]
+    return min(starts) + 1 if starts else None
+
+
 def at_position(node: Node, position: int | None) -> Node:
     """Give a node a position, and return the node."""
     return node if position is None else START.set(node, position - 1)

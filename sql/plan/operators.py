@@ -17,7 +17,7 @@ Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.oper
 """
 
 import enum
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -520,21 +520,27 @@ def subplans_in(node: Scalar) -> list[Subplan]:
     return [part.subplan for part in own_nodes(node) if isinstance(part, PlannedQuery)]
 
 
-def parts_of(operator: Operator) -> Iterator[Operator | Subplan]:
-    """Yield the operators and subplans directly below an operator."""
+def parts_of(operator: Operator) -> list[Operator | Subplan]:
+    """Return the operators and subplans directly below an operator."""
+    parts: list[Operator | Subplan] = []
     waiting = list(reversed(msgspec.structs.astuple(operator)))
     while waiting:
         part = waiting.pop()
         if isinstance(part, Operator):
-            yield part
+            parts.append(part)
         elif isinstance(part, Scalar):
-            yield from subplans_in(part)
-        elif type(part) is tuple or isinstance(part, SortKey):
+            parts += subplans_in(part)
+        elif (type(part) is tuple and part is not operator.columns) or isinstance(part, SortKey):
             waiting += reversed(part)
+    return parts
 
 
-def walk_plan(operator: Operator) -> Iterator[Operator]:
-    """Yield an operator and all below it."""
-    yield operator
-    for part in parts_of(operator):
-        yield from walk_plan(part.plan if isinstance(part, Subplan) else part)
+def walk_plan(operator: Operator) -> list[Operator]:
+    """Return an operator and all below it, depth first."""
+    found: list[Operator] = []
+    waiting: list[Operator | Subplan] = [operator]
+    while waiting:
+        part = waiting.pop()
+        found.append(part.plan if isinstance(part, Subplan) else part)
+        waiting += reversed(parts_of(found[-1]))
+    return found

@@ -15,7 +15,7 @@ Invariants:
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial, reduce
 from operator import itemgetter
-from typing import NoReturn, TypeAlias
+from typing import Any, NoReturn, TypeAlias, TypeVar
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -46,6 +46,9 @@ def picker(positions: Sequence[int]) -> Callable[[Sequence[Datum]], Row]:
     if positions:
         return itemgetter(slice(positions[0], positions[0] + 1))
     return lambda row: ()
+
+
+T = TypeVar("T")
 
 
 class _RefusingCodec(KeyCodec):
@@ -101,6 +104,14 @@ class TableRows:
         self._suffix_positions = tuple(positions[part.column_id] for part in table.primary.null_suffix)
         self._suffix_codec = key_codec(_key_columns(table, table.primary.null_suffix))
         self.encode_batch: Callable[[pa.RecordBatch], list[bytes]] = self._codec.encode_batch
+        self._memos: dict[object, Any] = {}
+
+    def memo(self, compute: Callable[[TableDescriptor], T]) -> T:
+        """Return what a function says about this version of the table.  It is called once, and not for each statement."""
+        if compute not in self._memos:
+            self._memos[compute] = compute(self.table)
+        found: T = self._memos[compute]
+        return found
 
     @property
     def hides_values(self) -> bool:

@@ -104,6 +104,8 @@ def keeps_order(source: SqlType, target: SqlType) -> bool:
 
 def compare_alike(one: SqlType, other: SqlType, *, only_equality: bool = False) -> bool:
     """Tell whether the keys of one type compare values as another type does.  only_equality: their order does not matter."""
+    if one.fields is None and one.element is None and one == other:
+        return True
     if one.element is not None and other.element is not None:
         return compare_alike(one.element, other.element, only_equality=only_equality)
     if only_equality and one.has_plain_equality and other.has_plain_equality:

@@ -253,16 +253,18 @@ def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = Fa
     # The texts of the catalogue keep their order in all databases.
     is_in_c = current_locale() is not None and is_virtual(table)
     columns = tuple(
-        RelationColumn(
-            name=column.name,
-            engine_name=engine_name,
-            type=column.type.with_collation(C_COLLATION) if is_in_c and not column.type.is_name else column.type,
-            nullable=column.nullable,
-            ordinal=position,
-            hidden=column.hidden and not is_virtual(table),
-            is_system=column.hidden and is_virtual(table),
-        )
-        for (engine_name, position), column in zip(positions.items(), table.columns)
+        [
+            RelationColumn(
+                name=column.name,
+                engine_name=engine_name,
+                type=column.type.with_collation(C_COLLATION) if is_in_c and not column.type.is_name else column.type,
+                nullable=column.nullable,
+                ordinal=position,
+                hidden=column.hidden and not is_virtual(table),
+                is_system=column.hidden and is_virtual(table),
+            )
+            for (engine_name, position), column in zip(positions.items(), table.columns)
+        ]
     )
     source = BaseSource(state.input_name(), table, positions)
     source.columns, source.access, source.is_in_policy = columns, state.row_access, bool(state.policy_tables)
@@ -411,8 +413,8 @@ def rename_columns(columns: Sequence[RelationColumn], alias: exp.TableAlias | No
         raise InvalidColumnReferenceError(
             f'table "{name}" has {len(shown)} columns available but {len(names)} columns specified', position=position_of(alias)
         )
-    new_names = dict(zip((column.engine_name for column in shown), names))
-    return tuple(msgspec.structs.replace(column, name=new_names.get(column.engine_name, column.name)) for column in columns)
+    renamed = {column.engine_name: msgspec.structs.replace(column, name=new) for column, new in zip(shown, names)}
+    return tuple([renamed.get(column.engine_name, column) for column in columns])
 
 
 _SIDES = ("", "LEFT", "RIGHT", "FULL")
@@ -528,7 +530,7 @@ def _with_visible(
     left_visible = _nullable(left.visible) if side in ("RIGHT", "FULL") else left.visible
     right_visible = _nullable(right.visible) if side in ("LEFT", "FULL") else right.visible
     merged_names = {column.engine_name for pair in pairs for column in pair}
-    rest = tuple(column for column in (*left_visible, *right_visible) if column.engine_name not in merged_names)
+    rest = tuple([column for column in (*left_visible, *right_visible) if column.engine_name not in merged_names])
     if not pairs:
         return msgspec.structs.replace(item, visible=rest)
     merged = []

@@ -276,7 +276,7 @@ class QueryScope:
         self.ctes = ctes or {}
         """Common table expressions that its sub-queries can use (`state.Cte`)."""
         self.engine_names = {column.engine_name for relation in relations for column in relation.columns}
-        self.engine_names.update(column.engine_name for column in visible)
+        self.engine_names.update([column.engine_name for column in visible])
         self.named: dict[str, RelationColumn] = {}
         """The columns that names have resolved to so far, by engine name."""
         self.aggregates: dict[str, Scalar] = {}
@@ -301,11 +301,12 @@ class QueryScope:
         return found.scope_column()
 
     def _look_up(self, parts: tuple[str, ...], position: int | None) -> RelationColumn:
-        for scope in self.outwards():
-            found = scope._find(parts, position)
-            if found is not None:
+        scope: QueryScope | None = self
+        while scope is not None:
+            if (found := scope._find(parts, position)) is not None:
                 scope.named[found.engine_name] = found
                 return found
+            scope = scope.parent
         for relation in (relation for scope in self.outwards() for relation in scope.relations):
             if relation.is_scalar and parts == (relation.alias,):
                 return relation.columns[0]
@@ -367,7 +368,7 @@ class QueryScope:
         *qualifiers, name = parts
         if not qualifiers:
             return _only([column for column in self.visible if column.name == name and not column.hidden], name, position)
-        relations = [relation for relation in self.relations if relation.is_named(qualifiers)]
+        relations = [relation for relation in self.relations if relation.alias == qualifiers[-1] and relation.is_named(qualifiers)]
         if len(relations) > 1:
             raise AmbiguousAliasError(f'table reference "{qualifiers[-1]}" is ambiguous', position=position)
         if not relations:

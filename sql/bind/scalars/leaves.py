@@ -35,7 +35,7 @@ def _bind_column(node: exp.Expr, binder: Binder) -> Scalar:
     assert isinstance(node, exp.Column)
     if VARIABLE.is_on(node) and (variable := bind_variable(node, binder)) is not None:
         return variable
-    parts = tuple(part.name for part in node.parts)
+    parts = tuple([part.name for part in node.parts])
     position = position_of(node)
     if isinstance(node.this, exp.Star):
         if (row := whole_row(parts[:-1], binder, position)) is None:

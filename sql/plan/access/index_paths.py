@@ -17,6 +17,7 @@ Not here: which of them a plan uses (`tree.scans`).
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
@@ -36,12 +37,13 @@ from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.implication import follows
 from dsdb.sql.ir.properties import is_effect, is_same
-from dsdb.sql.ir.rewriting import column_names, find_nodes, nodes_in, rewritten, substitute_parameters
+from dsdb.sql.ir.rewriting import column_names, find_nodes, nodes_in, rewritten, substitute_parameters, with_names
 from dsdb.sql.ir.scalars import ColumnRef, Parameter, Scalar, column, conjuncts_of
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.assumptions import Assumptions, is_variable
 from dsdb.sql.plan.rewrites.conditions import normal_form
 from dsdb.sql.table.index_table import index_table
+from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 from dsdb.storage.datum import Datum
 
@@ -94,13 +96,16 @@ def index_paths(
     positions: Mapping[str, int],
     names: Names | None = None,
     assumptions: Assumptions | None = None,
+    order: Sequence[Scalar] = (),
 ) -> list[IndexPath]:
-    """Return the paths by a table's indexes for bound conditions, also those that the conditions do not narrow.
+    """Return the paths by those indexes that may narrow bound conditions, or give an order.
 
     positions: of the table's columns, by engine name.  names: see `BaseSource.names`.
     assumptions: let the values of parameters imply the predicate of a partial index.
     """
-    bound = [(each, bound_index(table, each, conjuncts, positions, names, assumptions)) for each in table.indexes if not each.method]
+    named = {positions[name] for name in column_names([*conjuncts, *order]) if name in positions}
+    known = [each for each in _definitions(table, names).values() if each.needs is None or not each.needs.isdisjoint(named)]
+    bound = [(each.index, _for_query(each, conjuncts, positions, assumptions)) for each in known if not each.index.method]
     return [_path(table, index, found, conjuncts, positions, names) for index, found in bound if found is not None]
 
 
@@ -122,29 +127,72 @@ class BoundIndex(NamedTuple):
     predicate: Sequence[Scalar] = ()
 
 
-def bound_index(
-    table: TableDescriptor,
-    index: IndexDescriptor,
-    conjuncts: Sequence[Scalar],
-    positions: Mapping[str, int],
-    names: Names | None,
-    assumptions: Assumptions | None = None,
-) -> BoundIndex | None:
-    """Bind the expressions of an index.  Return None if it may lack rows that satisfy some conditions."""
-    if index.state is not IndexState.PUBLIC or is_outdated(table, index, names) or has_other_version(index):
-        return None
+class _Definition(NamedTuple):
+    """A usable index.  Its scalars name each column by its position.
+
+    needs: the positions of the columns of which a query must name one to gain from the index; None if it need not.
+    """
+
+    index: IndexDescriptor
+    bound: BoundIndex
+    needs: frozenset[int] | None
+
+
+def _definitions(table: TableDescriptor, names: Names | None) -> Mapping[int, _Definition]:
+    """Return the usable indexes by id.  They are cached with the table, unless they have users' objects, which change on their own."""
+    return rows_of(table).memo(_bind_definitions) if names is None else _bind_definitions(table, names)
+
+
+def _bind_definitions(table: TableDescriptor, names: Names | None = None) -> Mapping[int, _Definition]:
+    definitions = {}
+    for index in table.indexes:
+        if index.state is IndexState.PUBLIC and not is_outdated(table, index, names) and not has_other_version(index):
+            with suppress(UndefinedObjectError):  # it names a type that no column has
+                bound = _bind_index(table, index, names)
+                definitions[index.index_id] = _Definition(index, bound, None if index.method else _needed_columns(table, index, bound))
+    return definitions
+
+
+def _bind_index(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> BoundIndex:
     if index.predicate is None and not index.expressions:
         return BoundIndex()
-    scope = _scope(table, positions)
-    try:
-        with in_locale(index.locale):
-            predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names)
-            keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
-    except UndefinedObjectError:
-        return None  # it names a type that no column has
-    implied = [] if predicate is None else conjuncts_of(normal_form(coerce_condition(predicate, "WHERE")))
+    scope = _scope(table)
+    with in_locale(index.locale):
+        predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names)
+        keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
+    return BoundIndex(keys, [] if predicate is None else conjuncts_of(normal_form(coerce_condition(predicate, "WHERE"))))
+
+
+def _needed_columns(table: TableDescriptor, index: IndexDescriptor, bound: BoundIndex) -> frozenset[int] | None:
+    """Return the columns of the predicate, which must be implied.  Otherwise those of two keys, because a scan may skip the first."""
+    if bound.predicate:
+        return frozenset(map(int, column_names(bound.predicate))) or None
+    first = {part.column_id for part in index_table(table, index).primary.columns[:2]}
+    computed = [column_names([key]) for key, found in zip(bound.keys, index.expressions) if found.column_id in first]
+    plain = [position for position, found in enumerate(table.columns) if found.column_id in first]
+    return frozenset([*plain, *[int(name) for names in computed for name in names]]) if all(computed) else None
+
+
+def bound_index(
+    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
+) -> BoundIndex | None:
+    """Return an index in terms of a query; None if it may lack rows that satisfy some conditions."""
+    definition = _definitions(table, names).get(index.index_id)
+    return None if definition is None else _for_query(definition, conjuncts, positions, None)
+
+
+def _for_query(
+    definition: _Definition, conjuncts: Sequence[Scalar], positions: Mapping[str, int], assumptions: Assumptions | None
+) -> BoundIndex | None:
+    keys, predicate = definition.bound
+    if not keys and not predicate:
+        return definition.bound
+    engine_names = dict(zip(map(str, positions.values()), positions))
+    implied = [with_names(part, engine_names) for part in predicate]
     unproved = [part for part in implied if not follows(part, conjuncts)]
-    return BoundIndex(keys, implied) if not unproved or (assumptions and _follow_now(unproved, conjuncts, assumptions)) else None
+    if unproved and not (assumptions and _follow_now(unproved, conjuncts, assumptions)):
+        return None
+    return BoundIndex([with_names(key, engine_names) for key in keys], implied)
 
 
 def _follow_now(predicate: Sequence[Scalar], conjuncts: Sequence[Scalar], assumptions: Assumptions) -> bool:
@@ -217,18 +265,10 @@ def _name(expression: IndexExpression) -> str:
     return f"x{expression.column_id}"
 
 
-def _scope(table: TableDescriptor, positions: Mapping[str, int]) -> QueryScope:
-    """Return the table's columns under the query's engine names."""
+def _scope(table: TableDescriptor) -> QueryScope:
+    """Return the table's columns, with their positions as engine names."""
     columns = tuple(
-        [
-            RelationColumn(
-                name=table.columns[position].name,
-                engine_name=name,
-                type=table.columns[position].type,
-                nullable=table.columns[position].nullable,
-                ordinal=position,
-            )
-            for name, position in positions.items()
-        ]
+        RelationColumn(name=each.name, engine_name=str(position), type=each.type, nullable=each.nullable, ordinal=position)
+        for position, each in enumerate(table.columns)
     )
     return QueryScope((Relation(alias=table.name, columns=columns),), columns)

@@ -18,7 +18,8 @@ import itertools
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
-from typing import Any, NamedTuple
+from operator import attrgetter
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -43,6 +44,7 @@ _DEPTH_MAX = 4
 """ORs inside the branches of others that are still divided into branches."""
 _SEARCHES_MAX = 64
 """Longest IN whose values each become a branch, because a search must find their bounds."""
+_lower_of, _upper_of = attrgetter("lower"), attrgetter("upper")
 
 
 class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
@@ -72,7 +74,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
         if self.branches:
             return all(branch.is_point for branch in self.branches)
         is_whole = len(self.equal) == len(self.table.primary.columns) and self.skipped is None
-        return is_whole and not any(NULL_VALUE in values for values in self.equal)
+        return is_whole and NULL_VALUE not in itertools.chain(*self.equal)
 
     @property
     def is_narrowed(self) -> bool:
@@ -270,9 +272,7 @@ def _boundable(value: Datum, column_type: SqlType) -> Any:
 # ---- From conditions to an access ----
 
 
-class _Conjunct(NamedTuple):
-    node: Scalar
-    constraint: Constraint | None
+_Conjunct: TypeAlias = tuple[Scalar, Constraint | None]
 
 
 def key_access(table: TableDescriptor, conjuncts: Sequence[Scalar], columns: Mapping[str, int]) -> KeyAccess:
@@ -286,7 +286,9 @@ def key_access(table: TableDescriptor, conjuncts: Sequence[Scalar], columns: Map
 def skipping_access(access: KeyAccess, columns: Mapping[str, int]) -> KeyAccess | None:
     """Return the access that skips over the column at another's `next_position`; None if no condition narrows it behind that column."""
     key, pinned = rows_of(access.table).key_positions, len(access.equal)
-    if access.next_position is None or access.table.primary.buckets or not all(map(is_one_value, access.equal)):
+    if len(key) < pinned + 2 or not access.residual or access.next_position is None or access.table.primary.buckets:
+        return None
+    if not all(map(is_one_value, access.equal)):
         return None
     behind = {name for name, position in columns.items() if position in key[pinned + 1 : pinned + 2]}
     if behind.isdisjoint(column_names(access.residual)):
@@ -297,7 +299,7 @@ def skipping_access(access: KeyAccess, columns: Mapping[str, int]) -> KeyAccess 
 
 
 def _read(conjuncts: Sequence[Scalar], table: TableDescriptor, columns: Mapping[str, int]) -> list[_Conjunct]:
-    return [_Conjunct(node, constraint_of(node, table, columns)) for node in conjuncts]
+    return [(node, constraint_of(node, table, columns)) for node in conjuncts]
 
 
 def _access(
@@ -307,11 +309,11 @@ def _access(
     best = plain = _box(table, conjuncts, skipped)
     if plain.is_point or depth >= _DEPTH_MAX:
         return plain
-    constrained = [each for each in conjuncts if each.constraint is not None]
     for node, constraint in conjuncts:
         branches: list[KeyAccess] = []
         is_exact, count, alternatives = True, 0, _alternatives(node) if constraint is None else ()
         for own in alternatives:
+            constrained = [(each, found) for each, found in conjuncts if found is not None]
             branch = _access(table, [*constrained, *_read(own, table, columns)], columns, depth + 1, skipped)
             count += sum(math.prod(map(_count, each.equal)) for each in branch.branches or [branch])
             if count > SPANS_MAX or not (_among(own, branch.taken) and branch.rank >= plain.rank):
@@ -320,7 +322,7 @@ def _access(
             branches.append(branch)
         else:
             if branches and (best is plain or min(each.rank for each in branches) > best.rank):
-                best = _with_branches(plain, node, branches, is_exact=is_exact, conjuncts=[each.node for each in conjuncts])
+                best = _with_branches(plain, node, branches, is_exact=is_exact, conjuncts=[each for each, _ in conjuncts])
     return best
 
 
@@ -352,36 +354,43 @@ def _alternatives(node: Scalar) -> Sequence[Sequence[Scalar]]:
 
 def _count(values: Sequence[Value]) -> int:
     """Return how many values count towards SPANS_MAX.  An array has any number, so only one column may have arrays."""
-    return len(values) + (SPANS_MAX // 2 if any(isinstance(value, Items) for value in values) else 0)
+    return len(values) + (SPANS_MAX // 2 if Items in map(type, values) else 0)
 
 
 def _box(table: TableDescriptor, conjuncts: Sequence[_Conjunct], skipped: int | None = None) -> KeyAccess:
     """Return the access that pins the first columns of the key, and bounds the next."""
-    used: dict[int, Constraint] = {}
+    used: list[int] = []
     equal: list[tuple[Value, ...]] = []
-    combinations, bounds = 1, list[Constraint]()
+    combinations, bounds = 1, dict[int, Constraint]()
     for place, position in enumerate(rows_of(table).key_positions):
-        own = {at: found for at, (_, found) in enumerate(conjuncts) if found is not None and found.position == position}
-        pinning = min([at for at, found in own.items() if found.values], key=lambda at: _count(own[at].values), default=None)
         if place == skipped:
             equal.append(())
-        elif pinning is not None and combinations * _count(own[pinning].values) <= SPANS_MAX:
-            used[pinning] = own[pinning]
-            combinations *= _count(own[pinning].values)
-            equal.append(own[pinning].values)
-        else:
-            used |= {at: found for at, found in own.items() if not found.values}
-            bounds = [found for found in own.values() if not found.values]
+            continue
+        own = {at: found for at, (_, found) in enumerate(conjuncts) if found is not None and found.position == position}
+        count, pinning = min([(_count(found.values), at) for at, found in own.items() if found.values], default=(0, None))
+        if pinning is None or combinations * count > SPANS_MAX:
+            bounds = {at: found for at, found in own.items() if not found.values}
             break
-    others = [found for at, (_, found) in enumerate(conjuncts) if found is not None and at not in used]
+        used.append(pinning)
+        combinations *= count
+        equal.append(own[pinning].values)
+    taken, residual, others = list[Scalar](), list[Scalar](), list[Constraint]()
+    for at, (node, found) in enumerate(conjuncts):
+        is_used = at in used or at in bounds
+        if is_used:
+            taken.append(node)
+        elif found is not None:
+            others.append(found)
+        if not (is_used and found is not None and found.is_exact):
+            residual.append(node)
     return KeyAccess(
         table=table,
         equal=tuple(equal),
-        lower=tuple([found.lower for found in bounds if found.lower is not None]),
-        upper=tuple([found.upper for found in bounds if found.upper is not None]),
+        lower=tuple(filter(None, map(_lower_of, bounds.values()))),
+        upper=tuple(filter(None, map(_upper_of, bounds.values()))),
         is_bounded=bool(bounds),
-        taken=tuple([conjuncts[at].node for at in sorted(used)]),
-        residual=tuple([node for at, (node, _) in enumerate(conjuncts) if at not in used or not used[at].is_exact]),
+        taken=tuple(taken),
+        residual=tuple(residual),
         bounding=tuple(others),
         skipped=skipped,
     )

@@ -44,7 +44,7 @@ from dsdb.sql.plan.access.nearest_paths import as_approximate
 from dsdb.sql.plan.operators import JoinKind, Operator, Scan, walk_plan
 from dsdb.sql.plan.rewrites.filters import condition_below
 from dsdb.sql.plan.tree.groups import aggregated, over_of, windowed
-from dsdb.sql.plan.tree.joins import nested_loop, plan_from
+from dsdb.sql.plan.tree.joins import From, nested_loop, plan_from
 from dsdb.sql.plan.tree.results import finished, limited, rows_of
 from dsdb.sql.plan.tree.scalars import appended, filtered, projected
 from dsdb.sql.plan.tree.scans import key_columns
@@ -102,7 +102,8 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
         return finished(source, above, scope, order)
 
     is_blocked = has_groups or has_windows or bool(select.order)
-    source = plan_from(select, scope, request._replace(rows=ALL_ROWS if is_blocked else rows))
+    from_ = From(select, scope, request.conditions)
+    source = from_.plan(request._replace(rows=ALL_ROWS if is_blocked else rows))
     plans = [completed(source, ())]
     if is_blocked and not source.estimate.is_single:
         if has_groups and not select.group:
@@ -111,7 +112,7 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
         for order in _useful_orders(select, list(windows.values()), is_limited=rows < source.estimate.rows):
             with suppress(NoOrderError):
                 needed = rows if select.joins else _rows_needed(select, order, rows, source.estimate.rows, scope)
-                plans.append(_ordered(select, scope, request._replace(order=order, rows=needed), completed))
+                plans.append(_ordered(select, from_, scope, request._replace(order=order, rows=needed), completed))
                 break
     best = min(plans, key=lambda plan: plan.estimate.cost_of_first(request.rows))
     is_plain = not (has_groups or has_windows or select.is_distinct or select.is_star)
@@ -149,13 +150,13 @@ def _rows_needed(select: Select, order: Order, wanted: float, total: float, scop
     return rows + (total / max(scope.planning.groups(sorted_values(order), total), 1.0) if is_partial else 0.0)
 
 
-def _ordered(select: Select, scope: Scope, request: Request, completed: Callable[[Operator, Order], Operator]) -> Operator:
+def _ordered(select: Select, from_: From, scope: Scope, request: Request, completed: Callable[[Operator, Order], Operator]) -> Operator:
     """Plan a SELECT whose rows come in the order of a request.  Raises NoOrderError."""
     has_fixed_limit = select.limit is not None and not any(map(has_volatile, select.counts))
     is_plain = len(select.order) == 1 and not (select.is_distinct or is_grouped(select) or window_calls(*select.results))
     if not (scope.planning.options.may_approximate and has_fixed_limit and is_plain):
-        return completed(plan_from(select, scope, request), request.order)
-    source = plan_from(select, scope, request._replace(order=(as_approximate(request.order[0]),)))
+        return completed(from_.plan(request), request.order)
+    source = from_.plan(request._replace(order=(as_approximate(request.order[0]),)))
     if not any(isinstance(each, Scan) and each.nearest is not None for each in walk_plan(source)):
         return completed(source, request.order)
     first = limited(source, select.limit, select.offset, scope)

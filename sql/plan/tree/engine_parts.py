@@ -175,7 +175,7 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
     executor = scope.planning.options.executor
     if executor is not Executor.AUTO:
         return by_rows if executor is Executor.ROWS else in_engine
-    operators = list(walk_plan(by_rows))
+    operators = walk_plan(by_rows)
     scans = [each for each in operators if isinstance(each, Scan)]
     if any(scan.nearest is not None and scan.nearest.is_correlated for scan in scans):
         # The engine would compare each outer row with all rows.

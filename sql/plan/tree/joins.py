@@ -4,9 +4,10 @@
 
         items: a, b, c (after those that its ON names), the distinct rows of the first sub-query, and the one row of the second
 
-The search adds one item after another: by a nested loop that passes the join's columns into the item's plan, where they may pin a key;
-by a hash join; or by a merge join.  It keeps the cheapest plan for each set of items [Selinger et al., 1979], and of many sets only the
-cheapest ones.  If only the first rows are wanted, it searches again for the plan that gives those soonest.
+Tables of which the conditions pin one row come first.  Then the search adds one item after another: by a nested loop that passes the
+join's columns into the item's plan, where they may pin a key; by a hash join; or by a merge join.  It keeps the cheapest plan for each set
+of items [Selinger et al., 1979], and of many sets only the cheapest ones.  If only the first rows are wanted, it searches again for the
+plan that gives those soonest.
 
 Invariants:
 - Each condition is tested once.  A volatile one is tested last, for each joined row.
@@ -24,12 +25,25 @@ from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.properties import has_volatile
 from dsdb.sql.ir.relational import Block, Derived, Item, JoinSide, Select, TableInput
 from dsdb.sql.ir.rewriting import column_names, has_query
-from dsdb.sql.ir.scalars import Comparator, Scalar, SortKey, column_of, comparator_of, comparison, conjuncts_of, sorted_values
+from dsdb.sql.ir.scalars import (
+    ColumnRef,
+    Comparator,
+    Constant,
+    Parameter,
+    Scalar,
+    SortKey,
+    column_of,
+    comparator_of,
+    comparison,
+    conjuncts_of,
+    sorted_values,
+)
 from dsdb.sql.plan.estimates.selectivity import OTHER_SHARE
-from dsdb.sql.plan.operators import Arguments, Estimate, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Values
+from dsdb.sql.plan.operators import Arguments, Estimate, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Scan, Values
 from dsdb.sql.plan.rewrites.filters import rejects_nulls
 from dsdb.sql.plan.tree.engine_parts import cheaper_executor
-from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, plan_scalar, with_scalars
+from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, is_correlated, plan_scalar, with_scalars
+from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, NoOrderError, Order, Request, Scope
 from dsdb.sql.plan.tree.sub_queries import as_join
 from dsdb.sql.types.sql_type import BOOL
@@ -75,21 +89,33 @@ class _Joined(NamedTuple):
 
 def plan_from(block: Block, scope: Scope, request: Request) -> Operator:
     """Plan the rows of a SELECT's FROM that satisfy a request, which has those of WHERE.  Raises EngineOnlyError, NoOrderError."""
-    operands = _operands(block)
-    if not operands:
-        return filtered(_ONE_ROW, request.conditions, scope)
-    conditions = [*(part for _, kind, on in operands if kind is JoinKind.INNER for part in on), *request.conditions]
-    names = frozenset(block.item_columns)
-    joined, last = list[Scalar](), list[Scalar]()
-    for condition in conditions:
-        extra = as_join(condition, names, scope)
-        operands += [] if extra is None else [(extra.item, JoinKind.INNER, [])]
-        for each in [condition] if extra is None else [each for part in extra.conditions for each in with_key_conditions(part)]:
-            is_last = has_volatile(each) or any(cte.has_effects for cte in scope.ctes_in(each))
-            (last if is_last else joined).append(each)
-    if len(operands) == 1:
-        return filtered(scope.plan(operands[0][0], request._replace(conditions=tuple(joined))), last, scope)
-    return filtered(_JoinSearch(operands, joined, scope).best(request), last, scope)
+    return From(block, scope, request.conditions).plan(request)
+
+
+class From:
+    """The FROM of a SELECT with the conditions on it.  Its plans for several orders share those of the items, so only one may run."""
+
+    def __init__(self, block: Block, scope: Scope, where: Sequence[Scalar]) -> None:
+        self._scope, operands = scope, _operands(block)
+        conditions = [*[part for _, kind, on in operands if kind is JoinKind.INNER for part in on], *where]
+        names = frozenset(block.item_columns)
+        joined, self._last = list[Scalar](), list[Scalar]() if operands else conditions
+        for condition in conditions if operands else ():
+            extra = as_join(condition, names, scope)
+            operands += [] if extra is None else [(extra.item, JoinKind.INNER, [])]
+            for each in [condition] if extra is None else [each for part in extra.conditions for each in with_key_conditions(part)]:
+                is_last = has_volatile(each) or any(cte.has_effects for cte in scope.ctes_in(each))
+                (self._last if is_last else joined).append(each)
+        self._joined, self._first = tuple(joined), operands[0][0] if operands else None
+        self._search = _JoinSearch(operands, joined, scope) if len(operands) > 1 else None
+
+    def plan(self, request: Request) -> Operator:
+        """Plan the rows in the order of a request.  Raises EngineOnlyError, NoOrderError."""
+        if self._search is not None:
+            plan = self._search.best(request)
+        else:
+            plan = _ONE_ROW if self._first is None else self._scope.plan(self._first, request._replace(conditions=self._joined))
+        return filtered(plan, self._last, self._scope)
 
 
 def _operands(block: Block) -> list[tuple[Item, JoinKind, list[Scalar]]]:
@@ -152,6 +178,7 @@ class _JoinSearch:
 
     def best(self, request: Request) -> Operator:
         """Return the cheapest plan that the search finds.  Raises EngineOnlyError, NoOrderError."""
+        self._share, self._order = 1.0, ()
         nothing = _Joined(None, frozenset(), tuple(range(len(self._items))), self._conditions)
         if self._items[1].kind is JoinKind.FULL:
             if request.order:
@@ -160,7 +187,7 @@ class _JoinSearch:
             first = self._added(nothing._replace(conditions=()), 0)
             start = self._added(first._replace(conditions=self._conditions), 1)
         else:
-            start = self._ordered(nothing, request) if request.order else nothing
+            start = self._ordered(nothing, request) if request.order else self._with_lookups(nothing)
         self._order = request.order
         whole = self._completed(start)
         if request.rows >= whole.estimate.rows:
@@ -168,11 +195,33 @@ class _JoinSearch:
         self._share = request.rows / whole.estimate.rows
         return min(whole, self._completed(start), key=lambda plan: plan.estimate.cost_of_first(request.rows))
 
+    def _with_lookups(self, joined: _Joined, but: int | None = None) -> _Joined:
+        """Join the tables of which the conditions pin one row, each after those that give its key.  No other order is much cheaper."""
+        while (at := next((at for at in self._ready(joined) if at != but and self._is_pinned(joined, at)), None)) is not None:
+            new = self._added(joined, at)
+            if new.plan is None or not new.plan.estimate.is_single:
+                break
+            joined = new
+        return joined
+
+    def _is_pinned(self, joined: _Joined, at: int) -> bool:
+        """Tell whether each column of a table's primary key equals a value that is known after some joins."""
+        item = self._items[at]
+        source = self._scope.planning.sources[item.node.name] if isinstance(item.node, TableInput) else None
+        if source is None or source.tree is not None or not source.is_stored:
+            return False
+        names = joined.names | item.names
+        conditions = [each.node for each in (joined.conditions if item.kind is JoinKind.INNER else item.on) if each.names <= names]
+        sides = [each.operands for each in (*source.filters, *conditions) if comparator_of(each) is Comparator.EQ]
+        pinned = {column_of(side) for pair in sides for side, other in (pair, pair[::-1]) if _is_outside(other, item.names)}
+        return pinned.issuperset(key_columns(source))
+
     def _ordered(self, joined: _Joined, request: Request) -> _Joined:
         """Join items that give one row, until the item that has the order can follow.  The later joins keep it."""
         names = column_names(sorted_values(request.order))
         holder = next((at for at, item in enumerate(self._items) if names <= item.names and item.kind is JoinKind.INNER), None)
         while holder is not None:
+            joined = self._with_lookups(joined, but=holder)
             others = [self._added(joined, at) for at in self._ready(joined) if at != holder]
             single = next((each for each in others if each.plan is not None and each.plan.estimate.is_single), None)
             if single is None:
@@ -234,7 +283,7 @@ class _JoinSearch:
             if item.needs or item.may_repeat:
                 with suppress(NoOrderError):
                     plans.append(self._nested_loop(outer, at, on, ordered))
-            if not item.needs and not ordered.order:
+            if not item.needs and not ordered.order and not (plans and _is_lookup(outer, plans[0])):
                 plans += self._hash_and_merge_joins(outer, at, on, plans[0].estimate.rows if plans else None)
             if not plans:
                 raise NoOrderError
@@ -243,7 +292,7 @@ class _JoinSearch:
         return _Joined(filtered(plan, _nodes(after), self._scope), names, tuple([each for each in joined.items if each != at]), left)
 
     def _plan(self, at: int, conditions: Sequence[_Condition], ordered: Request, scope: Scope) -> Operator:
-        key = (at, bool(ordered.order), *scope.outer.items(), *(id(condition.node) for condition in conditions))
+        key = (at, ordered.order, ordered.rows, *scope.outer.items(), *(id(condition.node) for condition in conditions))
         if key not in self._plans:
             scope.planning.items_planned += 1
             if scope.is_trial and scope.planning.items_planned > ITEMS_PLANNED_MAX:
@@ -267,8 +316,8 @@ class _JoinSearch:
         item, scope = self._items[at], self._scope
         own = [each for each in on if each.names <= item.names and item.kind is not JoinKind.FULL]
         others = [each.node for each in on if not any(each is other for other in own)]
-        pairs = [sides for each in others if (sides := self._sides(each, item)) is not None]
-        rest = [each for each in others if self._sides(each, item) is None]
+        sides = [self._sides(each, item) for each in others]
+        pairs, rest = list(filter(None, sides)), [each for each, pair in zip(others, sides) if pair is None]
 
         def joined(inner: Operator, pairs: Sequence[tuple[Scalar, Scalar]]) -> HashJoin:
             columns, ours, theirs = outer.columns + inner.columns, outer.estimate, inner.estimate
@@ -318,6 +367,16 @@ class _JoinSearch:
             if item.names.isdisjoint(column_names([outer])) and self._names & column_names([inner]) <= item.names:
                 return outer, inner
         return None
+
+
+def _is_outside(value: Scalar, names: frozenset[str]) -> bool:
+    return isinstance(value, Constant | Parameter) or (isinstance(value, ColumnRef) and value.name not in names)
+
+
+def _is_lookup(outer: Operator, loop: Operator) -> bool:
+    """Tell whether a nested loop runs one scan of narrowed spans once.  A hash join would read at least the same rows."""
+    inner = loop.inner if isinstance(loop, NestedLoop) else None
+    return outer.estimate.is_single and isinstance(inner, Scan) and any(map(is_correlated, inner.access.taken))
 
 
 def _may_merge(keys: tuple[Scalar, Scalar], sorted_by: Scalar) -> bool:

@@ -36,6 +36,7 @@ from dsdb.sql.ir.scalars import (
     negated,
     null_test,
     routine_of,
+    sorted_values,
     with_sorted_values,
 )
 from dsdb.sql.plan.access.constraints import Items
@@ -83,8 +84,12 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
         return Values(columns=tuple(source.positions), estimate=Estimate(0.0, 0.0, is_single=True), rows=())
     if not source.is_stored:
         return plan_virtual_scan(source, scope, request)
-    awaited = [each for each in conditions if not is_immediate(each)]
-    immediate = [plan_scalar(each, source.positions, scope) for each in conditions if is_immediate(each)]
+    awaited, immediate = list[Scalar](), list[Scalar]()
+    for each in conditions:
+        if is_immediate(each):
+            immediate.append(plan_scalar(each, source.positions, scope))
+        else:
+            awaited.append(each)
     reads = _TableReads(source, scope, request, awaited)
     plan = reads.cheapest(immediate)
     if not (request.conditions or request.order or request.columns or awaited) and all(_is_own(each, source) for each in conditions):
@@ -182,7 +187,7 @@ class _TableReads:
         indexes, search = list[IndexPath](), None
         if planning.options.uses_indexes and table.indexes:
             indexed = [plan_scalar(each, positions, self._scope) for each in self._awaited if may_match_index(each, self._scope)]
-            indexes = index_paths(table, [*conditions, *indexed], positions, source.names, planning.assumptions)
+            indexes = index_paths(table, [*conditions, *indexed], positions, source.names, planning.assumptions, sorted_values(order))
             search = None if access.is_point else inverted_path(table, [*conditions, *indexed], positions, source.names)
         paths = [*self._paths(access, None), *[path for index in indexes for path in self._paths(index.access, index)]]
         rows = min(self._selectivity.rows * self._selectivity.share(conditions), *[path.read for path in paths])
@@ -217,7 +222,7 @@ class _TableReads:
 
     def _path(self, access: KeyAccess, index: IndexPath | None, selectivity: Selectivity) -> _Path:
         def count(values: Sequence[object]) -> float:
-            return max(sum(selectivity.items(value) if isinstance(value, Items) else 1 for value in values), 1)
+            return max(sum([selectivity.items(value) if isinstance(value, Items) else 1 for value in values]), 1)
 
         spans = sum(math.prod(map(count, branch.equal)) for branch in access.branches or [access])
         return _Path(access, index, spans, spans if access.is_point else selectivity.rows * selectivity.share_of_spans(access))
