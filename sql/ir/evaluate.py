@@ -10,6 +10,8 @@ Invariants:
 Not supported: aggregates, window functions, sub-queries, and functions that only the engine has.
 """
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 import operator
 from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any

@@ -8,12 +8,13 @@ python -m tests.differential.rewrites --minutes 5 [--seed N] [--kind filters]
 """
 
 import argparse
-import contextlib
 import random
 import time
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import closing, contextmanager
 
+from dsdb.testing.server import Server
 from tests.differential.difference import difference
 from tests.differential.peers import EXECUTORS, Dsdb, Outcome, Peer, Postgres
 from tests.differential.postgres import run_postgres
@@ -66,10 +67,10 @@ def _run(peer: Peer, case: Case) -> tuple[Outcome, Outcome]:
     return peer.run(case.plain), peer.run(case.probe) if case.probe else Outcome()
 
 
-@contextlib.contextmanager
-def run_search() -> Iterator[Search]:
-    """Run both databases, with filled tables.  Raises NoPostgresError."""
-    with run_postgres(settings=SETTINGS) as target, contextlib.closing(Postgres(target)) as postgres, contextlib.closing(Dsdb()) as ours:
+@contextmanager
+def run_search(url: str | None = None) -> Iterator[Search]:
+    """Run both databases, with filled tables.  url: of a node, in place of an embedded one.  Raises NoPostgresError."""
+    with run_postgres(settings=SETTINGS) as target, closing(Postgres(target)) as postgres, closing(Dsdb(url)) as ours:
         for peer in (postgres, ours):
             _run(peer, Case("SELECT 1", tuple(statements())))
         yield Search(postgres, ours)
@@ -82,7 +83,8 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30))
     parser.add_argument("--kind", choices=KINDS, action="append")
     options = parser.parse_args()
-    with run_search() as search:
+    # An embedded node leaves garbage collection to its program.  With a full plan cache, that takes seconds, and sessions lose their locks.
+    with Server() as server, run_search(server.url) as search:
         until, seed = time.monotonic() + options.minutes * 60, options.seed
         while seed == options.seed or time.monotonic() < until:
             for kind in options.kind or KINDS:

@@ -7,6 +7,8 @@ Invariants:
 - An operand is evaluated at most once, and only if PostgreSQL would evaluate it.
 """
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias, assert_never, cast
 

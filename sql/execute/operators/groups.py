@@ -1,5 +1,7 @@
 """Sort and Aggregate.  They need all rows before they give the first, or, if these come sorted by some keys, all with equal keys."""
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeAlias
 

@@ -1,5 +1,7 @@
 """The nested loop, which is also the lookup join, the hash join and the merge join.  All keep the order of their source's rows."""
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 import operator
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack

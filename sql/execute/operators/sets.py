@@ -1,5 +1,7 @@
 """Set operations, and the queries of WITH."""
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack

@@ -4,6 +4,8 @@ Invariants:
 - A step with effects gets one row at a time, and only if its consumer wants another.
 """
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, TypeAlias
@@ -36,17 +38,25 @@ from dsdb.storage.datum import Datum
 
 Step: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
 """Turns a batch into another."""
+NODES_ON_LOOP_MAX = 50_000
+"""Rows of a batch times operations in its scalars that the event loop evaluates itself, in up to 25 ms."""
 
 
-def _immediate(work: Work, long_work: Work, is_long: LongValuesTest | None) -> Step:
-    """Return a step that does some work on the event loop, or in another form in a thread."""
+def _immediate(work: Work, long_work: Work, is_long: LongValuesTest | None, nodes: Sequence[Scalar]) -> Step:
+    """Return a step that does some work on the event loop, or in another form in a thread.  nodes: evaluated for each row."""
+    rows_max = NODES_ON_LOOP_MAX // max(len(nodes), 1)
 
     async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-        if run.meter.is_heavy or (is_long is not None and is_long(rows, run.values)):
+        if run.meter.is_heavy or len(rows) > rows_max or (is_long is not None and is_long(rows, run.values)):
             return await evaluate_long(long_work, rows, run)
         return work(rows, run.values)
 
     return step
+
+
+def _evaluated(scalars: Sequence[Scalar]) -> list[Scalar]:
+    """Return the nodes that cost time for each row.  Leaves do not: a long IN is one look-up in a set."""
+    return [node for node in own_nodes(*scalars) if node.operands or isinstance(node, Call)]
 
 
 def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
@@ -68,15 +78,16 @@ def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequenc
 
 def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Compile) -> Step:
     """Compile the step that keeps the rows which satisfy planned conditions."""
-    tests = [compile_scalar(condition, positions_of(columns)) for condition in conditions if is_immediate(condition)]
-    awaited = [condition for condition in conditions if not is_immediate(condition)]
+    immediate, awaited = list(filter(is_immediate, conditions)), [condition for condition in conditions if not is_immediate(condition)]
+    positions = positions_of(columns)
+    tests = [compile_scalar(condition, positions) for condition in immediate]
 
     def passing(rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
         for holds in tests:
             rows = [row for row in rows if holds(row, values) is True]
         return rows
 
-    first = _immediate(passing, passing, long_values_test(list(filter(is_immediate, conditions)), positions_of(columns)))
+    first = _immediate(passing, passing, long_values_test(immediate, positions), _evaluated(immediate))
     later = [_for_rows(compile_awaited(condition, columns, compile_), [condition]) for condition in awaited]
 
     async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
@@ -105,10 +116,9 @@ def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Comp
         def made(rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
             return [make(row, values) for row in rows]
 
-        has_calls = Call in map(type, own_nodes(*scalars))
-        return _immediate(
-            made, partial(counted_rows, make) if has_calls else made, long_values_test(scalars, positions) if has_calls else None
-        )
+        if Call not in map(type, nodes := _evaluated(scalars)):
+            return _immediate(made, made, None, nodes)
+        return _immediate(made, partial(counted_rows, make), long_values_test(scalars, positions), nodes)
     places = sorted(range(len(scalars)), key=lambda at: not is_immediate(scalars[at]))
     if (count := sum(map(is_immediate, scalars))) > 1 and not has_effects(scalars) and not may_lengthen(scalars):
         # No effect shows the order of evaluation, so the values that need no waiting are computed for the whole batch.

@@ -7,6 +7,8 @@ An aggregate folds each distinct frame anew.  That work is metered, so the engin
 Not here: RANGE with an offset, which only the engine has.
 """
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import groupby

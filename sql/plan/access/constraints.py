@@ -10,6 +10,8 @@ Invariants:
 - A constraint has no parameter's value: it computes its values for each run.
 """
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 import re
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal

@@ -14,6 +14,8 @@ Invariants:
 Not here: the forms of conditions (`constraints`), and the order of the rows (`key_order`).
 """
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 import itertools
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -63,7 +65,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
     bounding: tuple[Constraint, ...]
     is_bounded: bool
     """Whether the next key column is constrained, if only by IS NOT NULL."""
-    branches: "tuple[KeyAccess, ...]" = ()
+    branches: tuple[KeyAccess, ...] = ()
     """One for each branch of an OR, with the other conditions.  Their spans take the place of its own."""
     skipped: int | None = None
     """The place in `equal` of a column without a condition.  A scan must find its values first (`with_skipped`)."""
@@ -110,7 +112,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
         key = rows_of(self.table).key_positions
         return None if self.is_bounded or self.branches or len(self.equal) == len(key) else key[len(self.equal)]
 
-    def with_skipped(self, values: Sequence[Datum]) -> "KeyAccess":
+    def with_skipped(self, values: Sequence[Datum]) -> KeyAccess:
         """Give the skipped column its values, of which one may be NULL."""
         found = tuple([NULL_VALUE if value is None else fixed_value(value) for value in values])
         equal = tuple([found if place == self.skipped else own for place, own in enumerate(self.equal)])
@@ -118,7 +120,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
             self, equal=equal, skipped=None, branches=tuple([each.with_skipped(values) for each in self.branches])
         )
 
-    def between(self, least: Datum, most: Datum, condition: Scalar) -> "KeyAccess":
+    def between(self, least: Datum, most: Datum, condition: Scalar) -> KeyAccess:
         """Bound the last pinned column instead of pinning it.  condition: the one that pinned it, which then remains."""
         lower, upper = (lambda _: Bound(least, True),), (lambda _: Bound(most, True),)
         residual = (*self.residual, condition)

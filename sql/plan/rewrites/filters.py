@@ -1,5 +1,7 @@
 """The rules that bring conditions to the tables that they filter."""
 
+from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
+
 from collections.abc import Sequence, Set
 from dataclasses import replace
 from functools import partial
