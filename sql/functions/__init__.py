@@ -8,16 +8,14 @@ from importlib import import_module
 from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
 
 _MODULES = """
-    aggregates texts.bit_strings conditional enums texts.formatting times.from_char texts.hashes json numbers.math numbers.number_format
-    operators search sets texts.strings texts.byte_strings texts.letter_cases texts.match_positions texts.similar texts.trigrams
-    texts.collated_patterns
-    texts.unicode_forms times.time_zones times.general times.to_char vectors arrays.building arrays.quantified arrays.subscripts
-    arrays.search arrays.texts times.timetz domains extensions.accents extensions.citext extensions.digests extensions.hstore
-    extensions.ltree extensions.uuids network.inet network.macaddr ranges.operations sessions.catalog_functions sessions.effects
-    sessions.log_positions sessions.routines
-    numbers.degrees sessions.object_functions row_ids
-    arrays.ordering draws numbers.special uuid_versions sessions.counter_functions
-    extensions.fuzzy_strings sessions.large_objects sessions.snapshots formats rows.documents
+    aggregates.general aggregates.statistics texts.bit_strings conditional enums texts.formatting times.from_char texts.hashes
+    json.building json.constructors json.operators json.path_functions json.queries json.rows numbers.math numbers.number_format operators
+    search.conversion search.editing search.headlines search.matching search.ranking sets texts.strings texts.byte_strings
+    texts.letter_cases texts.match_positions texts.similar texts.trigrams texts.collated_patterns times.time_zones times.general
+    times.to_char vectors.arithmetic vectors.distances arrays.building arrays.subscripts arrays.search arrays.texts times.timetz domains
+    extensions.accents extensions.citext extensions.digests extensions.hstore extensions.ltree extensions.uuids network ranges.operations
+    sessions.catalog_functions sessions.effects sessions.log_positions sessions.routines sessions.object_functions row_ids draws
+    numbers.special uuid_versions extensions.fuzzy_strings formats rows.documents
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""
 for _module in _MODULES.split():

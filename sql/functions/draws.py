@@ -9,7 +9,7 @@ from decimal import Decimal
 from random import Random
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.functions.arrays.ordering import of_parts, parts_of
+from dsdb.sql.functions.arrays.building import of_parts, parts_of
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.storage.arrays import Array, firsts_of

@@ -17,8 +17,8 @@ from typing import Any
 from dsdb.sql.errors import DatetimeOverflowError, DivisionByZeroError, NumericOutOfRangeError
 from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.infinite_times import FINITE_ONLY
+from dsdb.sql.functions.memory_limits import concatenate
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.result_length import concatenate
 from dsdb.sql.functions.short_decimals import by_template
 from dsdb.sql.types.builtin.floats import round_real
 from dsdb.sql.types.builtin.numeric import EXACT
@@ -159,10 +159,7 @@ def _define_decimals() -> None:
     )
     # Makes equal plain DECIMALs equal texts.  Users cannot call it, because function names are folded to lower case.
     define(
-        "CANONICAL(numeric) -> numeric",
-        evaluate=decimals.canonical,
-        result_rule=decimals.plain_type,
-        plain_function="numeric_canonical",
+        "CANONICAL(numeric) -> numeric", evaluate=decimals.canonical, result_rule=decimals.plain_type, plain_function="numeric_canonical"
     )
     define(
         "neg(numeric) -> numeric",

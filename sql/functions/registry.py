@@ -27,11 +27,11 @@ import msgspec
 from dsdb.sql.errors import AmbiguousFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
+from dsdb.sql.functions.memory_limits import with_working_memory
 from dsdb.sql.functions.python_udfs import ColumnFunction, define_udf
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, SUBTYPE, family_of_call, range_code, type_in_family
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
 from dsdb.sql.functions.short_decimals import ShortRule
-from dsdb.sql.functions.working_memory import with_working_memory
 from dsdb.sql.types.engine_operands import EngineRule
 from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 

@@ -23,9 +23,9 @@ import msgspec
 
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.arrays.engine import after_header
+from dsdb.sql.functions.memory_limits import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import OVERLOADS, FunctionKind, define
-from dsdb.sql.functions.result_length import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.functions.times.time_zones import add_in_zone
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import INTERVAL, NUMERIC, TEXT, TIMESTAMPTZ, array_of

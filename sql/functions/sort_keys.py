@@ -65,8 +65,8 @@ def engine_equality_key(text: str, type_: SqlType) -> str:
 
 def engine_canonical_json(document: str) -> str:
     """Print the text that all equal values of JSONB get.  Python takes those that may have a number with a zero at its end."""
-    usual = "CASE WHEN regexp_matches({0}, '[.][0-9]*0([^0-9\"]|$)') THEN {1}({0}) ELSE {0} END"
-    return once(lambda text: usual.format(text, '"py CANONICAL(jsonb)"'), document)
+    template = "CASE WHEN regexp_matches({0}, '[.][0-9]*0([^0-9\"]|$)') THEN {1}({0}) ELSE {0} END"
+    return once(lambda text: template.format(text, '"py CANONICAL(jsonb)"'), document)
 
 
 def engine_item_keys(items: str, element: SqlType) -> str:

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError, NumericOutOfRangeError, ObjectNotInStateError, ProgramLimitError, UndefinedObjectError
-from dsdb.sql.functions.sessions.large_objects import COMMENT
+from dsdb.sql.functions.sessions.effects import COMMENT
 from dsdb.sql.large_objects import pages
 from dsdb.sql.large_objects.store import LargeObjectStore, open_store
 from dsdb.sql.session.context.execution import Execution

@@ -10,7 +10,7 @@ Invariants:
 
 from dsdb.sql.catalog.large_objects import PAGE_BYTES, PAGES, SCHEMA
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.functions.result_length import check_length
+from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.large_objects.store import LargeObjectStore
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.types.sql_type import BYTEA, INT, OID, array_of

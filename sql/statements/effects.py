@@ -8,8 +8,7 @@ from typing import Any
 import trio
 
 from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
-from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS
-from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
+from dsdb.sql.functions.sessions.effects import LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
 from dsdb.sql.large_objects.functions import call_function
 from dsdb.sql.replication.slots import SLOT_FUNCTIONS

@@ -126,7 +126,7 @@ def small_sizes() -> Iterator[None]:
             (distributed_joins, "DRIVER_ROWS_PART", 0),
             (distributed_joins, "EXCHANGED_BYTES_MIN", 0),
             (distributed_joins, "EXCHANGE_MACHINES_MIN", 1),
-            (distributed_joins, "PARTED_VALUES_MIN", 0),
+            (distributed_joins, "PARTITION_VALUES_MIN", 0),
             (distributed_joins, "_plan_repartitioned", _repartition_sometimes),
             (column_refresh, "LOOK_S", 0.01),
             (column_refresh, "REFRESH_SHARE", 1.0),

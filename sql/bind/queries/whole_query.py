@@ -25,7 +25,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.functions import Volatility
-from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
+from dsdb.sql.functions.sessions.effects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.ir.properties import with_reducing_nodes
 from dsdb.sql.ir.relational import Modify, Query, Select
 from dsdb.sql.ir.rewriting import column_names, find_relations, nodes_in, with_children

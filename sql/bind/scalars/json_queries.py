@@ -25,8 +25,8 @@ from dsdb.sql.bind.scalars.special_syntax import cast_to
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.formats import current_formats, is_formatted
+from dsdb.sql.functions.json.path_methods import TIME_METHODS, ZONED
 from dsdb.sql.functions.json.path_parser import parse_path
-from dsdb.sql.functions.json.path_times import TIME_METHODS, ZONED
 from dsdb.sql.functions.json.queries import Fallback, Level, Plan, Question, Wanted
 from dsdb.sql.ir.properties import is_effect
 from dsdb.sql.ir.relational import SubQuery

@@ -18,7 +18,7 @@ from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColu
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.draws import DRAWN
 from dsdb.sql.functions.formats import current_formats
-from dsdb.sql.functions.sessions import large_objects
+from dsdb.sql.functions.sessions import effects as large_objects
 from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
 from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, case_of, column, comparison, constant, constant_of, is_constant
 from dsdb.sql.parse.parser import position_of

@@ -12,7 +12,7 @@ Invariants:
   stay in the query, and conditions keep their order.
 - A step has no more rows than its table: queries with joins stay whole.
 
-Not here: running the steps (`query_engine`, `vector_calls`).
+Not here: running the steps (`query_engine`, `python_vectors`).
 """
 
 import json

@@ -95,10 +95,7 @@ _RULES: tuple[tuple[re.Pattern[str], _Make], ...] = tuple(
             r"(Overflow|Underflow) in \w+ of (?P<type>\w+)",
             lambda found: errors.NumericOutOfRangeError(f"{_type_name(found['type'])} out of range"),
         ),
-        (
-            r"(?s)invalid (?P<type>date|time|timestamp) field format: \"(?P<text>.*?)\"(?P<problem>)",
-            _of_datetime,
-        ),
+        (r"(?s)invalid (?P<type>date|time|timestamp) field format: \"(?P<text>.*?)\"(?P<problem>)", _of_datetime),
         (r"(?s)(?P<type>date|time|timestamp) field value (?P<problem>out of range): \"(?P<text>.*?)\"", _of_datetime),
         (r"(?i)(date|timestamp|time|epoch|interval).*out of range", lambda _: errors.DatetimeOverflowError("date/time value out of range")),
         (r"(?i)extract specifier .* not recognized", lambda found: errors.InvalidParameterError(found.string)),

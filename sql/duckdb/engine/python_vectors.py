@@ -1,30 +1,41 @@
-"""Calls functions of plpyarrow: for the engine from its threads, and for the row executor with a batch of rows.
+"""Calls functions of plpyarrow: for one query of the engine from its threads, and for the row executor with a batch of rows.
 
     a batch of rows ─▶ Arrow stream ─▶ a worker ─▶ Arrow stream ─▶ checked ─▶ the engine
 
 Invariants:
 - A query has its workers before it takes one of the engine's connections, and never waits for more.
 - A cancelled query kills the workers that compute for it, so that the engine's threads return.
+
+The engine's threads do not know which query they work for.  So each run registers the functions under names of its own, which lead to its
+workers.
 """
 
+import contextlib
+import inspect
 import queue
 import threading
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from functools import lru_cache
+from itertools import count
 
+import duckdb
 import outcome
 import pyarrow as pa
 import pyarrow.compute as pc
 import trio
+from duckdb.func import FunctionNullHandling, PythonUDFType
 
+from dsdb.sql.duckdb.casts import engine_type
+from dsdb.sql.duckdb.engine.call_steps import Step
+from dsdb.sql.duckdb.engine.python_functions import plain_array, with_uuids
 from dsdb.sql.duckdb.engine.python_pool import Worker, WorkerPool, error_of, read_message
 from dsdb.sql.errors import CharacterError, DatetimeOverflowError, FeatureNotSupportedError, QueryCanceledError, SqlError
 from dsdb.sql.functions.python_sources import CHECKED_TEXTS
 from dsdb.sql.python.messages import ArrowCall, ArrowSource, Failure, Returned, encode
 from dsdb.sql.python.port import WorkerLostError
-from dsdb.sql.python.vector_functions import VectorFunction
+from dsdb.sql.python.vector_functions import VectorFunction, with_names
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -230,3 +241,78 @@ async def engine_workers(pool: WorkerPool, wanted: int) -> AsyncIterator[EngineW
     finally:
         for each in workers:
             pool.give_back(each)
+
+
+# ---- Calls from one query of the engine ----
+
+JOINED_ROWS, JOINED_BYTES = 262_144, 8 << 20
+"""The rows of a step are collected up to one of these sizes, and then shared among the workers."""
+_runs = count()
+
+
+@contextlib.contextmanager
+def with_functions(
+    connection: duckdb.DuckDBPyConnection, sql: str, functions: Sequence[VectorFunction], workers: EngineWorkers
+) -> Iterator[str]:
+    """Register the functions that a text calls for a while, and yield its new form.  Raises duckdb.Error; the first SqlError of a call."""
+    run = next(_runs)
+    with contextlib.ExitStack() as registered:
+        for function in [function for function in functions if function.engine_name in sql]:
+            connection.create_function(
+                name := f"{function.engine_name} {run}",
+                _on_arrays(function, workers),
+                [duckdb.sqltype(engine_type(type_)) for type_ in function.arguments],
+                duckdb.sqltype(engine_type(function.result)),
+                type=PythonUDFType.ARROW,
+                null_handling=FunctionNullHandling.SPECIAL,
+            )
+            registered.callback(_remove, connection, name)
+        try:
+            yield with_names(sql, lambda name: f"{name} {run}")
+        except duckdb.Error:
+            if workers.error is not None:
+                raise workers.error from None
+            raise
+
+
+def with_results(batches: Iterable[pa.RecordBatch], step: Step, workers: EngineWorkers) -> Iterator[pa.RecordBatch]:
+    """Replace the arguments in the rows of a step by the results of its calls.  Raises SqlErrors."""
+    calls = [(messages_of(function), function.arguments, BatchSize()) for _, function in step.calls]
+    for batch in _joined(batches):
+        columns, arguments = batch.columns[: step.kept], iter(batch.columns[step.kept :])
+        for messages, types, size in calls:
+            arrays = [plain_array(pa.chunked_array([next(arguments)]), type_) for type_ in types]
+            columns.append(with_uuids(workers.call_in_parts(messages, pa.record_batch(arrays, schema=messages.schema), size)))
+        yield pa.record_batch(columns, names=[*batch.schema.names[: step.kept], *[name for name, _ in step.calls]])
+
+
+def _joined(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """Concatenate batches, because the engine ends one with each chunk of its input."""
+    waiting, rows, size = [], 0, 0
+    for batch in batches:
+        waiting.append(batch)
+        rows, size = rows + len(batch), size + batch.get_total_buffer_size()
+        if rows >= JOINED_ROWS or size >= JOINED_BYTES:
+            yield pa.concat_batches(waiting)
+            waiting, rows, size = [], 0, 0
+    if rows:
+        yield pa.concat_batches(waiting)
+
+
+def _remove(connection: duckdb.DuckDBPyConnection, name: str) -> None:
+    # After an internal error or an interrupt this fails too.  Report the first error.
+    with contextlib.suppress(duckdb.Error):
+        connection.remove_function(name)
+
+
+def _on_arrays(function: VectorFunction, workers: EngineWorkers) -> Callable[..., pa.Array]:
+    messages = messages_of(function)
+
+    def run(*columns: pa.ChunkedArray) -> pa.Array:
+        arrays = [plain_array(column, type_) for column, type_ in zip(columns, function.arguments)]
+        return with_uuids(workers.call(messages, pa.record_batch(arrays, schema=messages.schema)))
+
+    # The engine counts the parameters.
+    parameters = [inspect.Parameter(name, inspect.Parameter.POSITIONAL_ONLY) for name in messages.schema.names]
+    vars(run)["__signature__"] = inspect.Signature(parameters)
+    return run

@@ -4,7 +4,7 @@
                         └ cancelled: interrupt the query until the thread returns, or for ABANDON_SECONDS
 
 Invariants:
-- The engine can use its inputs, dsdb's own functions (`python_functions`) and those that come with the query (`vector_calls`), and
+- The engine can use its inputs, dsdb's own functions (`python_functions`) and those that come with the query (`python_vectors`), and
   nothing else: no file, network, extension, Python variable or change of settings.  Any statement but a single SELECT is refused.
 - All connections have the same semantics: integer division, an error for division by zero, PostgreSQL's order of NULLs, and UTC.
 - A connection runs one query at a time.
@@ -36,9 +36,8 @@ from dsdb.sql.duckdb.engine.call_steps import Split, Splits
 from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError, sql_error, streamed_error
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions, with_uuids, without_uuids
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
-from dsdb.sql.duckdb.engine.python_vectors import EngineWorkers, engine_workers
+from dsdb.sql.duckdb.engine.python_vectors import EngineWorkers, engine_workers, with_functions, with_results
 from dsdb.sql.duckdb.engine.spool import Spool
-from dsdb.sql.duckdb.engine.vector_calls import with_functions, with_results
 from dsdb.sql.errors import OutOfMemoryError, SqlError
 from dsdb.sql.python.vector_functions import VectorFunction, functions_in
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, tied

@@ -22,7 +22,7 @@ from dsdb.sql.plan.engine.select import LeafPlan
 from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.semi_joins import join_keys
-from dsdb.sql.plan.runs.stages import exchange_stage, leaf_schema, leaf_stage, parted_stage
+from dsdb.sql.plan.runs.stages import exchange_stage, leaf_schema, leaf_stage, repartition_stage
 from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves
 from dsdb.sql.ports.stages import NO_REPORTS
 from dsdb.sql.ports.transactions import StageRunner, Transaction
@@ -126,7 +126,9 @@ class _Gathering:
 
             if leaf.partial is not None and leaf.partial.partitioning is not None:
                 reports = NO_REPORTS if self._report is None else {name: self._report.stage(name)}
-                await self._runner.exchange(await run_in_thread_if_heavy(parted_stage, leaf, self._parameters), self._txn, take, reports)
+                await self._runner.exchange(
+                    await run_in_thread_if_heavy(repartition_stage, leaf, self._parameters), self._txn, take, reports
+                )
             elif self._meets(leaf):
                 await self._exchange(leaf, sides, take)
             else:

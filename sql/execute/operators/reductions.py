@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 from dsdb.sql.execute.operators.long_values import note_long_values
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.functions.result_length import check_items
+from dsdb.sql.functions.memory_limits import check_items
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.scalars import Reduction, Scalar
 from dsdb.sql.plan.tree.scalars import is_immediate

@@ -27,8 +27,8 @@ from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
 from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
-from dsdb.sql.functions.sessions.counter_functions import FETCHING_FUNCTIONS
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
+from dsdb.sql.functions.sessions.object_functions import FETCHING_FUNCTIONS
 from dsdb.sql.plan.access.spans import key_access
 from dsdb.sql.plan.assumptions import LENGTHENING, Assumptions
 from dsdb.sql.plan.operators import Adaptive, EngineQuery

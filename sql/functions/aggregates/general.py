@@ -10,6 +10,7 @@ Not here: variances and regressions (`statistics`).
 """
 
 import operator
+from functools import partial
 
 from dsdb.sql.errors import NthValueError
 from dsdb.sql.functions import decimals, folds
@@ -17,7 +18,7 @@ from dsdb.sql.functions.operators import divide_interval
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.functions.sort_keys import engine_extreme
-from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import BIGINT, INTERVAL
 from dsdb.storage.datum import INT64_MAX
 
@@ -39,8 +40,8 @@ def _average(call: PrintedCall) -> str:
     return decimals.engine_quotient(call.printed("CAST(sum({d}{0}){c} AS VARCHAR)"), call.printed("count({d}{0}){c}"))
 
 
-def _extreme(name: str) -> EngineRule:
-    return lambda call: engine_extreme(name, call.operands[0], call.operands[0].type, call.clause)
+def _extreme(name: str, call: PrintedCall) -> str:
+    return engine_extreme(name, call.operands[0], call.operands[0].type, call.clause)
 
 
 _MONTHS = "(datepart('year', {0}) * 12 + datepart('month', {0}))"
@@ -73,7 +74,7 @@ def _define_sums() -> None:
     for code in ("float4", "float8"):
         _aggregate(f"avg({code}) -> float8", "avg({d}{0}){c}", fold=folds.average)
     for name, choose in (("min", min), ("max", max)):
-        _aggregate(f"{name}(any) -> any", _extreme(name), fold=folds.extreme(choose))
+        _aggregate(f"{name}(any) -> any", partial(_extreme, name), fold=folds.extreme(choose))
     _aggregate("grouping(each...) -> int4 since=2", "CAST(GROUPING({all}){c} AS INTEGER)", never_null=True)
     _aggregate("any_value(any) -> any", "any_value({0}){c}", fold=folds.plain(folds.of_values(operator.itemgetter(0))))
     for name, engine, test in (("bool_and", "bool_and", all), ("every", "bool_and", all), ("bool_or", "bool_or", any)):

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall, once
 from dsdb.sql.types.sql_type import BIGINT, TEXT
 from dsdb.storage.arrays import Numbers
 from dsdb.storage.encoding.array_header import HEADER_ITEMS_MAX, MARK, Header, header_of_bits
@@ -37,9 +37,7 @@ def guarded(arguments: Sequence[str], places: Sequence[int], flat: Printer, any_
         return flat(arguments)
     if all(len(arguments[place]) <= REPEATED_CHARS_MAX for place in places):
         return either(arguments)
-    fields = ", ".join([f"a{place} := {text}" for place, text in enumerate(arguments)])
-    body = either([f"struct_extract(given, 'a{place}')" for place in range(len(arguments))])
-    return f"list_extract(list_transform([struct_pack({fields})], lambda given: {body}), 1)"
+    return once(lambda *names: either(names), *arguments)
 
 
 def guarded_call(call: PrintedCall, places: Sequence[int], flat: str | EngineRule, any_shape: EngineRule) -> str:

@@ -9,12 +9,12 @@ from typing import Any
 from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullNotAllowedError
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.registry import OVERLOADS, define
 from dsdb.sql.functions.sort_keys import engine_item_keys, engine_sort_key
 from dsdb.sql.functions.texts.collated_patterns import ilike_in
 from dsdb.sql.functions.texts.regex import matches
 from dsdb.sql.functions.texts.strings import like
-from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, array_of
 from dsdb.storage.arrays import Array, firsts_of, lengths_of
 
@@ -183,26 +183,22 @@ def _quantified(compare: Callable[[Any, Any], bool], *, is_all: bool) -> Callabl
     return make
 
 
-def _engine_quantified(symbol: str, *, is_all: bool) -> EngineRule:
+def _engine_quantified(symbol: str, is_all: bool, call: PrintedCall) -> str:
     decisive, other = ("false", "true") if is_all else ("true", "false")
-
-    def printed(call: PrintedCall) -> str:
-        value, items = map(engine_keys, call.operands[:2], call.types)
-        found = f"list_transform({items}, lambda i: {value} {symbol} i)"
-        if symbol == "=" and not is_all:
-            is_decided, is_known = f"list_contains({items}, {value})", f"{value} IS NOT NULL AND list_count({items}) = len({items})"
-        else:
-            is_decided, is_known = f"list_contains({found}, {decisive})", f"list_count({found}) = len({found})"
-        return f"(CASE WHEN len({items}) = 0 THEN {other} WHEN {is_decided} THEN {decisive} WHEN {is_known} THEN {other} END)"
-
-    return printed
+    value, items = map(engine_keys, call.operands[:2], call.types)
+    found = f"list_transform({items}, lambda i: {value} {symbol} i)"
+    if symbol == "=" and not is_all:
+        is_decided, is_known = f"list_contains({items}, {value})", f"{value} IS NOT NULL AND list_count({items}) = len({items})"
+    else:
+        is_decided, is_known = f"list_contains({found}, {decisive})", f"list_count({found}) = len({found})"
+    return f"(CASE WHEN len({items}) = 0 THEN {other} WHEN {is_decided} THEN {decisive} WHEN {is_known} THEN {other} END)"
 
 
 for _symbol, _compare in _COMPARE.items():
     for _word in ("ANY", "ALL"):
         define(
             f"{_symbol}{_word}(any, anyarray) -> bool",
-            engine=_engine_quantified(_symbol, is_all=_word == "ALL"),
+            engine=partial(_engine_quantified, _symbol, _word == "ALL"),
             evaluate=_quantified(_compare, is_all=_word == "ALL"),
             typed=True,
             strict=False,
@@ -225,3 +221,26 @@ def _define_patterns() -> None:
 
 
 _define_patterns()
+
+
+# ---- ANY and ALL with any operator that returns BOOL ----
+
+
+def _of_operator(types: Sequence[SqlType], _: SqlType) -> Callable[..., bool | None]:
+    tests: dict[str, Callable[[Any, Any], bool | None]] = {}
+
+    def evaluate(value: Any, items: Any, key: str, is_every: bool) -> bool | None:
+        if items is None:
+            return None
+        if key not in tests:
+            overload = OVERLOADS[key]
+            assert overload.evaluate is not None, key
+            tests[key] = overload.evaluate([types[0], types[1].element], BOOL) if overload.typed else overload.evaluate
+        found = {None if value is None or item is None else tests[key](value, item) for item in items}
+        return not is_every if (not is_every) in found else None if None in found else is_every
+
+    return evaluate
+
+
+# Its third argument is the key of a strict overload.  Users cannot call it, because function names are folded to lower case.
+define("QUANTIFIED(each, each, text, bool) -> bool", engine="{python}", evaluate=_of_operator, typed=True, strict=False)

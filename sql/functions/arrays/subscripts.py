@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeAlias
 
 from dsdb.sql.errors import ArraySubscriptError, NullNotAllowedError
+from dsdb.sql.functions.memory_limits import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.functions.registry import OVERLOADS, define
-from dsdb.sql.functions.result_length import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.types.array_format import check_shape, text_of_bounds
 from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.storage.arrays import Array, ShapedArray, firsts_of, lengths_of, make_array

@@ -5,9 +5,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from dsdb.sql.functions.memory_limits import check_items, check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.result_length import check_items, check_length
 from dsdb.sql.functions.texts.regex import all_matches, regexp_match, regexp_split
 from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, VECTORS, SqlType, TypeName, array_of

@@ -12,7 +12,7 @@ Invariants:
 - Values are found one by one, so those before an error count, and a search for any value stops at the first.
 - One of VALUE_ERRORS inside a predicate makes it unknown (None).  Other errors, such as a missing variable, always end the statement.
 
-Not here: the methods of scalars (`path_methods`), and dates and times (`path_times`).
+Not here: the methods of scalars, dates and times (`path_methods`).
 """
 
 import operator
@@ -38,8 +38,17 @@ from dsdb.sql.errors import (
     ZoneOffsetError,
 )
 from dsdb.sql.functions.decimals import check_digits, quotient, remainder
-from dsdb.sql.functions.json.path_methods import SCALAR_METHODS, is_number, type_of_item
-from dsdb.sql.functions.json.path_times import TIME_METHODS, Moment, by_template, converted, recognised, sort_keys
+from dsdb.sql.functions.json.path_methods import (
+    SCALAR_METHODS,
+    TIME_METHODS,
+    Moment,
+    by_template,
+    converted,
+    is_number,
+    recognised,
+    sort_keys,
+    type_of_item,
+)
 from dsdb.sql.functions.texts.regex import regexp_like
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.json_text import key_order

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, SqlSyntaxError
 from dsdb.sql.functions.json import path
 from dsdb.sql.functions.json.path import Items, Predicate, Run, Step
-from dsdb.sql.functions.json.path_times import TIME_METHODS
+from dsdb.sql.functions.json.path_methods import TIME_METHODS
 from dsdb.sql.functions.times.from_char import template_kinds
 from dsdb.sql.text.characters import BLANKS, ascii_lower, is_digits
 from dsdb.sql.types.sql_type import NUMERIC

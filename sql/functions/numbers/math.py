@@ -19,7 +19,7 @@ from dsdb.sql.functions.operators import checked_float, checked_integer, integer
 from dsdb.sql.functions.registry import NOT_CONSTANT, define
 from dsdb.sql.functions.short_decimals import by_rounding, by_template
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
-from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
+from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
 
 
@@ -40,11 +40,7 @@ def _define_integers() -> None:
         "to_hex(int4) -> text", engine="lower(to_hex(CAST({0} AS BIGINT) & 4294967295))", evaluate=lambda value: f"{value & 0xFFFFFFFF:x}"
     )
     define("to_hex(int8) -> text", engine="lower(to_hex({0}))", evaluate=lambda value: f"{value & (2**64 - 1):x}")
-    define(
-        "width_bucket(float8, float8, float8, int4) -> int4",
-        engine="{udf}",
-        evaluate=_width_bucket,
-    )
+    define("width_bucket(float8, float8, float8, int4) -> int4", engine="{udf}", evaluate=_width_bucket)
 
 
 def _quotient(left: int, right: int) -> int:
@@ -110,13 +106,10 @@ def _round_to(mode: str) -> Callable[[Decimal, int], Decimal]:
     return evaluate
 
 
-def _engine_round(function: str) -> EngineRule:
-    def printed(call: PrintedCall) -> str:
-        # Rounding to more digits than the argument has changes nothing.  The cast adds the zeros.
-        digits = f"least({call.operands[1]}, {decimals.precision_and_scale(call.types[0])[1]})"
-        return f"CAST({function}({call.operands[0]}, {digits}) AS {decimals.engine_name(call.result)})"
-
-    return printed
+def _engine_round(function: str, call: PrintedCall) -> str:
+    # Rounding to more digits than the argument has changes nothing.  The cast adds the zeros.
+    digits = f"least({call.operands[1]}, {decimals.precision_and_scale(call.types[0])[1]})"
+    return f"CAST({function}({call.operands[0]}, {digits}) AS {decimals.engine_name(call.result)})"
 
 
 def _sign(value: Any) -> Any:
@@ -140,7 +133,7 @@ def _define_decimals() -> None:
     ):
         define(
             f"{name}(numeric) -> numeric",
-            engine=_engine_integral(engine),
+            engine=partial(_engine_integral, engine),
             evaluate=_rounder(mode),
             result_rule=decimals.integral_type,
             short_rule=by_rounding(engine),
@@ -149,7 +142,7 @@ def _define_decimals() -> None:
     for name, mode in (("round", ROUND_HALF_UP), ("trunc", ROUND_DOWN)):
         define(
             f"{name}(numeric, int4) -> numeric",
-            engine=_engine_round(name),
+            engine=partial(_engine_round, name),
             evaluate=_round_to(mode),
             result_rule=_scale_rule,
             short_rule=by_rounding(name),
@@ -197,14 +190,11 @@ def _whole_quotient(left: Decimal, right: Decimal) -> Decimal:
     return decimals.check_digits(_plain(EXACT.divide_int(left, right)))
 
 
-def _engine_integral(function: str) -> EngineRule:
-    def printed(call: PrintedCall) -> str:
-        precision, scale = decimals.precision_and_scale(call.types[0])
-        # Add a digit before the point, because 9.5 of DECIMAL(2,1) is rounded up to 10.
-        wide = min(precision + 1, decimals.PRECISION_MAX)
-        return f"CAST({function}(CAST({call.operands[0]} AS DECIMAL({wide},{scale}))) AS {decimals.engine_name(call.result)})"
-
-    return printed
+def _engine_integral(function: str, call: PrintedCall) -> str:
+    precision, scale = decimals.precision_and_scale(call.types[0])
+    # Add a digit before the point, because 9.5 of DECIMAL(2,1) is rounded up to 10.
+    wide = min(precision + 1, decimals.PRECISION_MAX)
+    return f"CAST({function}(CAST({call.operands[0]} AS DECIMAL({wide},{scale}))) AS {decimals.engine_name(call.result)})"
 
 
 def _domain(function: Callable[..., float], message: str, error_class: type[SqlError] = NumericOutOfRangeError) -> Callable[..., float]:
@@ -319,11 +309,7 @@ def _define_floats() -> None:
     for name in ("power", "pow", "^"):
         define(f"{name}(float8, float8) -> float8", engine=_ENGINE_POWER, evaluate=checked_float(_power))
     define("atan2(float8, float8) -> float8", engine="atan2({0}, {1})", evaluate=math.atan2)
-    define(
-        "log(float8, float8) -> float8",
-        engine="{udf}",
-        evaluate=_log_of,
-    )
+    define("log(float8, float8) -> float8", engine="{udf}", evaluate=_log_of)
 
 
 _define_integers()

@@ -15,8 +15,8 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, NumericOutOfRangeError, SqlSyntaxError
 from dsdb.sql.functions import decimals
+from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.result_length import check_length
 from dsdb.sql.types.builtin.numeric import EXACT
 
 _TOKEN = re.compile(

@@ -2,14 +2,8 @@
 
     text ─tokens─▶ words, numbers, URLs, … ─dictionaries─▶ lexemes ─conversion─▶ TSVECTOR, TSQUERY ─▶ matching, ranking, headlines
 
-Importing this package registers the overloads.
-
 Invariants:
 - Tables and indexes store lexemes, so a configuration never changes those of a text.
 
 Not here: the types (`dsdb.sql.types.search`), and the index (`dsdb.sql.table.inverted.tsvector`).
 """
-
-from dsdb.sql.functions.search import conversion, editing, headlines, matching, ranking
-
-SEARCH_MODULES = (conversion, editing, headlines, matching, ranking)

@@ -7,15 +7,7 @@ import msgspec
 
 from dsdb.sql.errors import InvalidParameterError, NullNotAllowedError, ProgramLimitError, ZeroLengthStringError
 from dsdb.sql.functions.registry import define
-from dsdb.sql.types.search.documents import (
-    LEXEME_BYTES_MAX,
-    PLACES_MAX,
-    POSITION_MAX,
-    WEIGHTS,
-    document_of,
-    lexemes_of,
-    words_of,
-)
+from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX, PLACES_MAX, POSITION_MAX, WEIGHTS, document_of, lexemes_of, words_of
 from dsdb.sql.types.search.queries import (
     AND,
     OR,
@@ -99,8 +91,8 @@ def _lexeme_rows(document: str) -> str:
     return msgspec.json.encode(rows).decode()
 
 
-def _joiner(operator: str, usual: int = 0) -> Callable[..., str]:
-    def join(one: str, other: str, distance: int = usual) -> str:
+def _joiner(operator: str, default: int = 0) -> Callable[..., str]:
+    def join(one: str, other: str, distance: int = default) -> str:
         left, right = read_query(one), query_of(other)
         checked_distance(distance)
         return one or other if left is None or right is None else query_text(joined(operator, left, right, distance))

@@ -56,12 +56,12 @@ def _read_options(text: str) -> _Options:
     while (found := _OPTION.match(text, at)) is not None:
         name, at = found["name"] or found["quoted_name"], found.end()
         value = found["bare"] or (found["double"] or "").replace('""', '"') or re.sub(r"(['\\])\1", r"\1", found["single"] or "")
-        if (usual := _Options._field_defaults.get(name.lower())) is None:
+        if (default := _Options._field_defaults.get(name.lower())) is None:
             raise InvalidParameterError(f'unrecognized headline parameter: "{name}"')
-        if isinstance(usual, bool):
+        if isinstance(default, bool):
             given[name.lower()] = value.lower() in ("1", "on", "true", "t", "y", "yes")
         else:
-            given[name.lower()] = INT.definition.parse(value, INT) if isinstance(usual, int) else value
+            given[name.lower()] = INT.definition.parse(value, INT) if isinstance(default, int) else value
     if text[at:].strip(BLANKS + ","):
         raise SqlSyntaxError(f'invalid parameter list format: "{text}"')
     options = _Options(**given)

@@ -28,7 +28,7 @@ def _real(value: float) -> float:
     return rounded
 
 
-_USUAL_WEIGHTS = tuple(map(_real, (0.1, 0.2, 0.4, 1.0)))
+_DEFAULT_WEIGHTS = tuple(map(_real, (0.1, 0.2, 0.4, 1.0)))
 """Of D, C, B and A."""
 _NEARNESS = [_real(1 / (1.005 + 0.05 * math.exp(distance / 1.5 - 2))) for distance in range(101)]
 """By the distance of two words."""
@@ -45,14 +45,14 @@ _BY_LOG_LENGTH, _BY_LENGTH, _BY_DISTANCE, _BY_LEXEMES, _BY_LOG_LEXEMES, _BY_ITSE
 def _checked_weights(weights: Array) -> Sequence[float]:
     if len(lengths_of(weights)) != 1 or not len(weights):
         raise ArraySubscriptError("array of weight must be one-dimensional")
-    if len(weights) < len(_USUAL_WEIGHTS):
+    if len(weights) < len(_DEFAULT_WEIGHTS):
         raise ArraySubscriptError("array of weight is too short")
     given = [weight for weight in weights if weight is not None]
     if len(given) < len(weights):
         raise NullNotAllowedError("array of weight must not contain nulls")
     if any(weight > 1 for weight in given[:4]):
         raise InvalidParameterError("weight out of range")
-    return [weight if weight >= 0 else usual for weight, usual in zip(given, _USUAL_WEIGHTS)]
+    return [weight if weight >= 0 else default for weight, default in zip(given, _DEFAULT_WEIGHTS)]
 
 
 def _divisors(document: str, method: int, log_base: float) -> Iterator[float]:
@@ -172,5 +172,5 @@ def _with_weights(rank: Callable[..., float]) -> Callable[..., float]:
 
 
 for (_name, _function), _more in product((("ts_rank", _rank), ("ts_rank_cd", _cover_density)), ("", ", int4")):
-    define(f"{_name}(tsvector, tsquery{_more}) -> float4", engine="{udf}", evaluate=partial(_function, _USUAL_WEIGHTS))
+    define(f"{_name}(tsvector, tsquery{_more}) -> float4", engine="{udf}", evaluate=partial(_function, _DEFAULT_WEIGHTS))
     define(f"{_name}(float4[], tsvector, tsquery{_more}) -> float4", engine="{udf}", evaluate=_with_weights(_function))

@@ -1,8 +1,8 @@
-"""Functions that have effects, such as nextval().  The row executor awaits them for each row, and the engine never sees them.
+"""Functions that have effects, such as nextval() and those of large objects.  The row executor awaits them; the engine never sees them.
 
 A sequence is given by its oid or by its name.
 
-Not here: what they do (`dsdb.sql.statements.effects`), and the functions that only read the session (`catalog_functions`).
+Not here: what they do (`dsdb.sql.statements.effects`, `dsdb.sql.large_objects`), and calls that read the session (`catalog_functions`).
 """
 
 from dsdb.sql.functions.registry import Volatility, define
@@ -60,3 +60,34 @@ for _signature in (*map(str.strip, _SIGNATURES.strip().splitlines()), *_ADVISORY
 for _prefix in ("pg", "txid"):
     define(f"{_prefix}_current_snapshot() -> {_prefix}_snapshot", has_effect=True, volatility=Volatility.STABLE)
 define("CURSOR_KEY(text, int8, text, int8) -> each", has_effect=True, volatility=Volatility.STABLE, strict=False)
+
+
+# ---- Large objects ----
+
+COMMENT = "LARGE_OBJECT_COMMENT"
+"""What obj_description() calls for a large object."""
+_OF_LARGE_OBJECTS = """
+    lo_creat(int4) -> oid
+    lo_create(oid) -> oid
+    lo_from_bytea(oid, bytea) -> oid
+    lo_unlink(oid) -> int4
+    lo_get(oid) -> bytea
+    lo_get(oid, int8, int4) -> bytea
+    lo_put(oid, int8, bytea) -> void
+    lo_open(oid, int4) -> int4
+    lo_close(int4) -> int4
+    loread(int4, int4) -> bytea
+    lowrite(int4, bytea) -> int4
+    lo_lseek(int4, int4, int4) -> int4
+    lo_lseek64(int4, int8, int4) -> int8
+    lo_tell(int4) -> int4
+    lo_tell64(int4) -> int8
+    lo_truncate(int4, int4) -> int4
+    lo_truncate64(int4, int8) -> int4
+""".strip().splitlines()
+LARGE_OBJECT_FUNCTIONS = frozenset({COMMENT, *[signature.strip().partition("(")[0] for signature in _OF_LARGE_OBJECTS]})
+"""Their names."""
+
+for _signature in _OF_LARGE_OBJECTS:
+    define(f"{_signature.strip()} since=4", has_effect=True, volatility=Volatility.VOLATILE)
+define(f"{COMMENT}(oid) -> text", has_effect=True, volatility=Volatility.STABLE)

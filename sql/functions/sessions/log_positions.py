@@ -1,16 +1,18 @@
-"""The arithmetic of PG_LSN, and the ages of transaction ids.  Monitoring tools compute the lag of replication with the first.
+"""Functions of PG_LSN, with which monitoring tools compute the lag of replication, and of transaction ids and their snapshots.
 
 The same tools watch the ages of ids such as `datfrozenxid`.  No id wraps around, so these are 0, and so are their ages.
 
-Not here: the present position, and the functions of slots (`effects`).
+Not here: the present position and snapshot, and the functions of slots (`effects`).
 """
 
+from collections.abc import Callable
 from decimal import ROUND_HALF_UP, Decimal
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
+from dsdb.sql.types.builtin.transaction_ids import snapshot_of
 
 
 def _position(number: Decimal) -> str:
@@ -45,3 +47,19 @@ define("pg_lsn(text) -> pg_lsn", engine="{udf}", evaluate=lambda text: lsn_text(
 define("+(pg_lsn, numeric) -> pg_lsn", engine="{python}", evaluate=_sum)
 define("+(numeric, pg_lsn) -> pg_lsn", engine="{python}", evaluate=lambda distance, position: _sum(position, distance))
 define("-(pg_lsn, numeric) -> pg_lsn", engine="{python}", evaluate=lambda position, distance: _sum(position, distance.copy_negate()))
+
+
+def _open_ids(text: str, form: Callable[[int], int | str]) -> tuple[int | str, ...]:
+    return tuple(map(form, snapshot_of(text).open_ids))
+
+
+for _prefix, _id, _form in (("pg", "xid8", str), ("txid", "int8", int)):
+    _type = f"{_prefix}_snapshot"
+    define(f"{_type}_xmin({_type}) -> {_id}", engine="{python}", evaluate=lambda text, form=_form: form(snapshot_of(text).xmin))
+    define(f"{_type}_xmax({_type}) -> {_id}", engine="{python}", evaluate=lambda text, form=_form: form(snapshot_of(text).xmax))
+    define(f"{_type.upper()}_OPEN({_type}) -> {_id}[]", engine="{python}", evaluate=lambda text, form=_form: _open_ids(text, form))
+    define(
+        f"{_prefix}_visible_in_snapshot({_id}, {_type}) -> bool",
+        engine="{python}",
+        evaluate=lambda number, text: snapshot_of(text).sees(int(number)),
+    )

@@ -7,9 +7,9 @@ import re
 from decimal import ROUND_HALF_UP, Decimal
 
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, NumericOutOfRangeError
+from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.result_length import check_length
 from dsdb.sql.functions.texts.strings import quote_literal
 from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.text.names import quoted_name

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
-from dsdb.sql.functions.result_length import check_length
+from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.texts.patterns.matchers import compile_pattern
 from dsdb.sql.functions.texts.patterns.options import Options, read_options, single_options
 

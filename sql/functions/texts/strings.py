@@ -11,11 +11,12 @@ import functools
 import hashlib
 import re
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from dsdb.sql.errors import InvalidEscapeError, InvalidParameterError, InvalidTextError, ProgramLimitError, SubstringError
+from dsdb.sql.functions.memory_limits import RESULT_CHARS_MAX, check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.result_length import RESULT_CHARS_MAX, check_length
 from dsdb.sql.functions.texts.patterns.options import Options, read_options
 from dsdb.sql.functions.texts.patterns.translation import translate
 from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace, regexp_substring
@@ -24,7 +25,7 @@ from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.bytea import escaped
 from dsdb.sql.types.builtin.strings import lower as lower
 from dsdb.sql.types.builtin.strings import upper
-from dsdb.sql.types.engine_operands import EngineRule, PrintedCall, literal_of
+from dsdb.sql.types.engine_operands import PrintedCall, literal_of
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT
 from dsdb.sql.types.text_format import parse_text
 
@@ -312,17 +313,13 @@ def _define_patterns() -> None:
     define("regexp_replace(text, text, text, text) -> text", engine=_engine_replace, evaluate=regexp_replace)
 
 
-def _engine_pattern(udf: str, options: Options) -> EngineRule:
+def _engine_pattern(udf: str, options: Options, call: PrintedCall) -> str:
     """Print a match.  A constant pattern for RE2 is translated now and matched by the engine; others use the Python UDF `udf`."""
-
-    def printed(call: PrintedCall) -> str:
-        text, pattern = call.operands
-        known = literal_of(pattern)
-        if known is None or not (translated := translate(known, options)).is_for_re2:
-            return f"{udf}({text}, {pattern})"
-        return f"regexp_matches({text}, {quoted_text(translated.text)})"
-
-    return printed
+    text, pattern = call.operands
+    known = literal_of(pattern)
+    if known is None or not (translated := translate(known, options)).is_for_re2:
+        return f"{udf}({text}, {pattern})"
+    return f"regexp_matches({text}, {quoted_text(translated.text)})"
 
 
 def _engine_replace(call: PrintedCall) -> str:
@@ -336,9 +333,9 @@ def _engine_replace(call: PrintedCall) -> str:
 
 
 _REPLACE_UDFS = tuple(define_udf(f"regexp_replace({','.join(['text'] * count)})", [TEXT] * count, TEXT, regexp_replace) for count in (3, 4))
-_engine_matches = _engine_pattern(define_udf("~(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=False)), Options())
-_engine_matches_any_case = _engine_pattern(
-    define_udf("~*(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=True)), Options(ignores_case=True)
+_engine_matches = partial(_engine_pattern, define_udf("~(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=False)), Options())
+_engine_matches_any_case = partial(
+    _engine_pattern, define_udf("~*(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=True)), Options(ignores_case=True)
 )
 
 

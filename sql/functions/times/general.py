@@ -479,17 +479,9 @@ def _is_finite(infinity: int | None, value: int | Interval) -> bool:
 def _define_makers() -> None:
     define("make_date(int4, int4, int4) -> date", engine="{udf}", evaluate=_make_date)
     define("make_time(int4, int4, float8) -> time", engine="{udf}", evaluate=_make_time)
-    define(
-        "make_timestamp(int4, int4, int4, int4, int4, float8) -> timestamp",
-        engine="{udf}",
-        evaluate=make_timestamp,
-    )
+    define("make_timestamp(int4, int4, int4, int4, int4, float8) -> timestamp", engine="{udf}", evaluate=make_timestamp)
     define("make_interval(int4, int4, int4, int4, int4, int4, float8) -> interval", engine="{udf}", evaluate=_make_interval)
-    define(
-        "to_timestamp(float8) -> timestamptz",
-        engine=_ENGINE_TO_TIMESTAMP,
-        evaluate=_to_timestamp,
-    )
+    define("to_timestamp(float8) -> timestamptz", engine=_ENGINE_TO_TIMESTAMP, evaluate=_to_timestamp)
     for code in ("date", "timestamp", "timestamptz", "interval"):
         infinity = INFINITIES.get(code)
         engine = "({0} IS NOT NULL OR NULL)" if infinity is None else "isfinite({0})"

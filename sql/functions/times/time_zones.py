@@ -162,12 +162,7 @@ def _define_all() -> None:
         evaluate=lambda *parts: _zone_or_offset(parts[-1]).to_utc(make_timestamp(*parts[:-1])),
         since=2,
     )
-    define(
-        "make_timestamptz(int4, int4, int4, int4, int4, float8) -> timestamptz",
-        engine="{udf}",
-        evaluate=make_timestamp,
-        since=2,
-    )
+    define("make_timestamptz(int4, int4, int4, int4, int4, float8) -> timestamptz", engine="{udf}", evaluate=make_timestamp, since=2)
     define("CHAR_IN_ZONE(text, timestamptz, text) -> text", engine="{udf}", evaluate=_char_in_zone)
     define(
         "date_trunc(text, timestamptz, text) -> timestamptz",

@@ -1,5 +1,1 @@
-"""The functions and operators of pgvector.  Importing this package registers their overloads."""
-
-from dsdb.sql.functions.vectors import arithmetic, bits, distances
-
-__all__ = ["arithmetic", "bits", "distances"]
+"""The functions and operators of pgvector."""

@@ -14,7 +14,7 @@ from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
-from dsdb.sql.functions.sessions.counter_functions import COUNTER_FUNCTIONS
+from dsdb.sql.functions.sessions.object_functions import COUNTER_FUNCTIONS
 from dsdb.sql.pg_catalog.catalog_view import UTF8, CatalogView, find_composite
 from dsdb.sql.pg_catalog.functions.definitions import (
     get_constraintdef,

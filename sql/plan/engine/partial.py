@@ -16,6 +16,10 @@
         leaf t1     SELECT n_name, sum(l_price) AS p1 FROM input AS t1 CROSS JOIN t2 … GROUP BY n_name          (of each part of lineitem)
         gateway     SELECT n_name, sum(p1) FROM t1 GROUP BY n_name
 
+    SELECT … FROM (SELECT c2 AS c5, row_number() OVER (PARTITION BY c2 ORDER BY c3) AS c6 FROM t1) WHERE c6 <= 2       (or DISTINCT ON)
+        leaf t1     SELECT c2, c3 FROM input QUALIFY row_number() OVER (PARTITION BY c2 ORDER BY c3) <= 2       (of each part)
+        gateway     unchanged
+
 A join with ORDER BY and LIMIT is split in the same way: the leaf gives the first of its joined rows.
 
 The gateway's query combines the results.  It is right for any number of parts of any size, also for none.  For an aggregate over DISTINCT
@@ -24,6 +28,7 @@ values, the leaf also groups by these values.  Grouping sets are computed from t
 Invariants:
 - A block of the query is split completely or not at all.
 - The split query has the same result, except for rows that tie at a LIMIT and the last digits of floating-point sums.
+- Rows that a leaf drops by their rank change the rank of no others: all windows of the block are the same, and its only reader drops them.
 
 Not here: aggregates without partial results (string_agg, percentiles, regressions), whose rows are gathered.
 """
@@ -43,24 +48,54 @@ from dsdb.sql.duckdb.printer import render
 from dsdb.sql.functions import decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
 from dsdb.sql.functions.sort_keys import engine_extreme
-from dsdb.sql.ir.properties import group_aggregates, has_volatile, window_calls
-from dsdb.sql.ir.relational import Query, Relational, Select, SubQuery, TableInput, group_keys, outputs_of, own_nodes
-from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, rewritten, transformed, written_order
-from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, SortKey, as_aggregate, column, engine_text, sorted_values
+from dsdb.sql.ir.properties import group_aggregates, has_volatile, is_window_call, window_calls
+from dsdb.sql.ir.relational import (
+    CommonTable,
+    CteReference,
+    Derived,
+    Item,
+    Query,
+    Relational,
+    Select,
+    SubQuery,
+    TableInput,
+    group_keys,
+    outputs_of,
+    own_nodes,
+)
+from dsdb.sql.ir.rewriting import column_names, columns_in, find_relations, has_query, rewritten, transformed, with_columns, written_order
+from dsdb.sql.ir.scalars import (
+    MIRRORED,
+    AggregateCall,
+    ColumnRef,
+    Comparator,
+    Comparison,
+    Over,
+    Parameter,
+    Scalar,
+    SortKey,
+    as_aggregate,
+    column,
+    comparison,
+    conjuncts_of,
+    constant,
+    engine_text,
+    is_constant,
+    sorted_values,
+)
 from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
-from dsdb.sql.plan.engine.first_rows import first_rows
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.ports.stages import PartitionOrder
-from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, SqlType, TypeName
+from dsdb.sql.types.sql_type import BIGINT, DOUBLE, NUMERIC, SqlType, TypeName
 
-_SAME_AGAIN = {
+_SELF_COMBINING = {
     **{name: name for name in ("min", "max", "any_value", "bool_and", "bool_or", "bit_and", "bit_or", "bit_xor")},
     "every": "bool_and",
 }
 """Aggregates that also combine their own partial results, and their names in the engine."""
 
 
-_MERGED_SPREAD = (
+_MERGED_MOMENTS = (
     "list_reduce(list(list_value(CAST({count} AS DOUBLE), {mean}, {variance} * {count})) FILTER ({count} > 0), "
     "lambda a, b : list_value(a[1] + b[1], a[2] + (b[2] - a[2]) * b[1] / (a[1] + b[1]), "
     "a[3] + b[3] + (b[2] - a[2]) * (b[2] - a[2]) * a[1] * b[1] / (a[1] + b[1])))"
@@ -108,7 +143,7 @@ class PartialQuery(msgspec.Struct, frozen=True, kw_only=True):
 class LeafTail(msgspec.Struct, frozen=True, kw_only=True):
     """Rows that a leaf may drop from each part: all but the first `limit` + `offset` by `order`, or duplicates.
 
-    first: instead of these, a condition on a window function that keeps the first rows of each group (`first_rows`).
+    first: instead of these, a condition on a window function that keeps the first rows of each group (`_first_rows`).
     """
 
     order: tuple[SortKey, ...] = ()
@@ -163,7 +198,7 @@ def _tail(block: Select, tree: Query) -> LeafTail | None:
     """Return which rows a leaf may drop, for a block of a query that does not aggregate."""
     if not isinstance(block.first, TableInput) or block.joins or block.where:
         return None
-    first = first_rows(block, tree)
+    first = _first_rows(block, tree)
     if first is not None:
         return LeafTail(first=first)
     if has_query(*block.results) or window_calls(*block.results) or block.distinct_on:
@@ -243,11 +278,11 @@ class _Splitter:
             raise _UnsplittableError
         if called.is_distinct and name not in ("min", "max", "bool_and", "bool_or", "every"):
             return self._of_distinct(called)
-        if name in _SAME_AGAIN and not (result.is_bits and name.startswith("bit_")):
+        if name in _SELF_COMBINING and not (result.is_bits and name.startswith("bit_")):
             part = self._part(called, condition)
             if name in ("min", "max"):
                 return engine_text(f"CAST({engine_extreme(name, part, result)} AS {engine_type(result)})", result)
-            return engine_text(f"CAST({_SAME_AGAIN[name]}({part}) AS {engine_type(result)})", result)
+            return engine_text(f"CAST({_SELF_COMBINING[name]}({part}) AS {engine_type(result)})", result)
         if name == "count":
             return engine_text(f"CAST(coalesce(sum({self._part(called, condition)}), 0) AS BIGINT)", result)
         if name in ("sum", "avg"):
@@ -256,7 +291,7 @@ class _Splitter:
             moments = self._part(make_call("MOMENTS", [arguments[0]], None), condition)
             return engine_text(engine_exact_spread(name.removeprefix("EXACT_").lower(), f"string_agg({moments}, '')"), result)
         if name in SPREADS:
-            return self._of_spread(name, arguments[0], condition, result)
+            return self._of_variance(name, arguments[0], condition, result)
         raise _UnsplittableError
 
     def _of_sum(self, name: str, argument: Scalar, condition: Scalar | None, result: SqlType) -> Scalar:
@@ -277,9 +312,9 @@ class _Splitter:
         sums = decimals.engine_sum(total, NUMERIC) if part.type == NUMERIC else f"CAST(sum({total}) AS VARCHAR)"
         return engine_text(decimals.engine_quotient(sums, f"sum({count})"), result)
 
-    def _of_spread(self, name: str, argument: Scalar, condition: Scalar | None, result: SqlType) -> Scalar:
+    def _of_variance(self, name: str, argument: Scalar, condition: Scalar | None, result: SqlType) -> Scalar:
         parts = {kind: self._part(make_call(kind, [argument], None), condition) for kind in ("count", "avg", "var_pop")}
-        merged = _MERGED_SPREAD.format(count=parts["count"], mean=parts["avg"], variance=parts["var_pop"])
+        merged = _MERGED_MOMENTS.format(count=parts["count"], mean=parts["avg"], variance=parts["var_pop"])
         freedom = f"{merged}[1]" if name.endswith("_pop") else f"nullif({merged}[1] - 1, 0)"
         return engine_text(f"{'sqrt' if name.startswith('stddev') else ''}({merged}[3] / {freedom})", result)
 
@@ -308,3 +343,67 @@ class _Splitter:
         name = f"p{next(self._numbers)}"
         self._outputs[name] = node
         return name
+
+
+# ---- Top-N of each group ----
+
+_RANKS = frozenset({"row_number", "rank", "dense_rank"})
+_KEPT = {Comparator.LT: Comparator.LT, Comparator.LE: Comparator.LE, Comparator.EQ: Comparator.LE}
+"""The comparison for a part, by that for the whole table: a row's rank in its part may be lower."""
+
+
+def _first_rows(block: Select, tree: Query) -> Scalar | None:
+    """Return the condition on a window function by which a leaf keeps rows of a block without joins or aggregates; None: it keeps all."""
+    if (block.counts and not block.is_distinct) or has_query(*block.results):
+        return None
+    return _of_distinct_on(block) if block.is_distinct else _of_ranks(block, tree)
+
+
+def _of_distinct_on(block: Select) -> Scalar | None:
+    """Read DISTINCT ON."""
+    if not block.distinct_on or window_calls(*block.results):
+        return None
+    groups = tuple([with_columns(key, dict(block.outputs)) for key in block.distinct_on])
+    number = as_aggregate(make_call("row_number", [], None)).with_over(Over(groups, written_order(block)))
+    return comparison(Comparator.LE, number, constant(1, BIGINT))
+
+
+def _of_ranks(block: Select, tree: Query) -> Scalar | None:
+    """Read a condition on a column that ranks the rows."""
+    windows = window_calls(*block.scalars())
+    if not windows or any(not _is_rank(window) or window.over != windows[0].over for window in windows):
+        return None
+    found = _only_reader(block, tree)
+    if found is None:
+        return None
+    user, names = found
+    numbers = {name: value for name, value in zip(names, block.values) if is_window_call(value)}
+    for condition in conjuncts_of(user.where):
+        for kind, numbered, bound in _sides(condition):
+            if kind in _KEPT and isinstance(numbered, ColumnRef) and numbered.name in numbers:
+                return comparison(_KEPT[kind], numbers[numbered.name], bound)
+    return None
+
+
+def _is_rank(window: AggregateCall) -> bool:
+    return window.name in _RANKS and window.condition is None and window.over is not None and window.over.frame is None
+
+
+def _sides(condition: Scalar) -> Iterator[tuple[Comparator, Scalar, Scalar]]:
+    """Return a comparison with a constant or a parameter, with that on the right side."""
+    if not isinstance(condition, Comparison) or condition.operator not in MIRRORED:
+        return
+    left, right = condition.operands
+    if is_constant(right) or isinstance(right, Parameter):
+        yield condition.operator, left, right
+    elif is_constant(left) or isinstance(left, Parameter):
+        yield MIRRORED[condition.operator], right, left
+
+
+def _only_reader(block: Select, tree: Query) -> tuple[Select, Sequence[str]] | None:
+    """Return the SELECT that uses a block in its FROM, and its names for the columns; None if several do, or none."""
+    names = {cte.name for cte in find_relations(tree, CommonTable) if cte.query is block}
+    uses: list[Item] = [item for item in find_relations(tree, Derived) if item.query is block]
+    uses += [item for item in find_relations(tree, CteReference) if item.target in names]
+    users = [select for select in find_relations(tree, Select) if len(uses) == 1 and uses[0] in select.items]
+    return (users[0], uses[0].columns) if users else None

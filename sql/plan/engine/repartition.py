@@ -47,15 +47,15 @@ def repartition_blocks(parts: SplitQuery, sources: Sequence[BaseSource]) -> Spli
             not isinstance(block, Select)
             or (rows := block_rows(block, by_name)) is None
             or len(rows.sources) != 1
-            or not _is_own(block, rows)
+            or not _is_self_contained(block, rows)
         ):
             return block
         [(name, source)] = rows.sources.items()
-        partitioning = _parting(block, source) or (_sorting(block, source) if block is tree else None)
+        partitioning = _hash_partitioning(block, source) or (_range_partitioning(block, source) if block is tree else None)
         # If the block inside was moved, this one no longer sees the table's rows.
         if partitioning is None or name in found:
             return block
-        rest, query = _taken_out(block, name, is_sorted=partitioning.is_sorted)
+        rest, query = _split_block(block, name, is_sorted=partitioning.is_sorted)
         found[name] = PartialQuery(query=query, partitioning=partitioning)
         return rest
 
@@ -63,7 +63,7 @@ def repartition_blocks(parts: SplitQuery, sources: Sequence[BaseSource]) -> Spli
     return SplitQuery(gateway, {**parts.partials, **found}, parts.tails) if found else None
 
 
-def _is_own(block: Select, rows: BlockRows) -> bool:
+def _is_self_contained(block: Select, rows: BlockRows) -> bool:
     """Return whether a block depends only on its own rows, and has only outputs that leaves can give."""
     if block.ctes or block.is_star or has_query(*block.results) or not column_names(block.results) <= rows.columns.union(block.columns):
         return False
@@ -72,7 +72,7 @@ def _is_own(block: Select, rows: BlockRows) -> bool:
     return not any(value.type.name is TypeName.INTERVAL for value in block.values)
 
 
-def _parting(block: Select, source: BaseSource) -> Partitioning | None:
+def _hash_partitioning(block: Select, source: BaseSource) -> Partitioning | None:
     """Return the columns that all windows and groups of a block have in common; None if there are none."""
     together: list[Sequence[GroupElement]] = [
         node.over.partition for node in block.scalar_nodes if isinstance(node, AggregateCall) and node.over is not None
@@ -88,7 +88,7 @@ def _parting(block: Select, source: BaseSource) -> Partitioning | None:
     return Partitioning(columns=columns) if columns else None
 
 
-def _sorting(block: Select, source: BaseSource) -> Partitioning | None:
+def _range_partitioning(block: Select, source: BaseSource) -> Partitioning | None:
     """Return the first column of a sort; None without a sort, or if a LIMIT wants only the first rows."""
     if not block.order or block.is_distinct or block.counts:
         return None
@@ -103,7 +103,7 @@ def _is_among(source: BaseSource, name: str, types: Collection[TypeName]) -> boo
     return type_.name in types and not type_.unkeyed.has_key_bytes
 
 
-def _taken_out(block: Select, name: str, *, is_sorted: bool) -> tuple[Select, Select]:
+def _split_block(block: Select, name: str, *, is_sorted: bool) -> tuple[Select, Select]:
     """Move the work over rows out of a block.  Return the rest, and that work."""
     outputs, order = dict(block.outputs), [] if is_sorted else list(block.order)
     for number, element in enumerate(order):

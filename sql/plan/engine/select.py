@@ -212,29 +212,29 @@ def plan_select(query: WholeQuery) -> SelectPlan:
     at_leaves = [source for source in sources if source.is_stored]
     if catalog_calls(tree):
         # Only the gateway knows the session, so the leaves compute nothing of this query.
-        return _gathering(sources, at_leaves, columns, SplitQuery(tree))
+        return _gather_plan(sources, at_leaves, columns, SplitQuery(tree))
     if isinstance(tree, Select) and len(sources) == 1 and _streams(tree, sources[0]):
         leaf = _leaf(sources[0], column_names(tree.values), tree.outputs, in_key_order=bool(tree.order))
         return SelectPlan(
             columns=columns, leaves=(leaf,), gateway=None, limit=tree.limit, offset=tree.offset, in_key_order=bool(tree.order)
         )
-    plain = _gathering(sources, at_leaves, columns, SplitQuery(tree))
+    plain = _gather_plan(sources, at_leaves, columns, SplitQuery(tree))
     plain = msgspec.structs.replace(plain, repartitioned=cache(partial(_repartitioned, plain, sources, at_leaves)))
     if len(at_leaves) > 1:
-        plain = msgspec.structs.replace(plain, broadcasts=BroadcastPlans(partial(_driven, plain, sources, at_leaves)))
+        plain = msgspec.structs.replace(plain, broadcasts=BroadcastPlans(partial(_broadcast_plan, plain, sources, at_leaves)))
     parts = split(tree, at_leaves)
     if not parts.partials and not parts.tails:
         return plain
-    return msgspec.structs.replace(_gathering(sources, at_leaves, columns, parts), plain=plain)
+    return msgspec.structs.replace(_gather_plan(sources, at_leaves, columns, parts), plain=plain)
 
 
 def _repartitioned(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource]) -> SelectPlan | None:
     assert plan.gateway is not None, "its leaves only scan and filter"
     parts = repartition_blocks(split(plan.gateway, at_leaves), at_leaves)
-    return None if parts is None else _gathering(sources, at_leaves, plan.columns, parts)
+    return None if parts is None else _gather_plan(sources, at_leaves, plan.columns, parts)
 
 
-def _driven(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], driver: str) -> SelectPlan | None:
+def _broadcast_plan(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], driver: str) -> SelectPlan | None:
     assert plan.gateway is not None, "several leaves are gathered"
     parts = split(plan.gateway, at_leaves, driver)
     if driver not in parts.partials or not parts.partials[driver].broadcast:
@@ -242,10 +242,10 @@ def _driven(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence
     partial = msgspec.structs.replace(parts.partials[driver], edges=edges_to(driver, parts.partials[driver].query, at_leaves))
     parts = msgspec.structs.replace(parts, partials={**parts.partials, driver: partial})
     edges = tuple(edge for edge in plan.edges if driver not in (edge.source, edge.target))
-    return msgspec.structs.replace(_gathering(sources, at_leaves, plan.columns, parts), edges=edges)
+    return msgspec.structs.replace(_gather_plan(sources, at_leaves, plan.columns, parts), edges=edges)
 
 
-def _gathering(
+def _gather_plan(
     sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], columns: tuple[ResultColumn, ...], parts: SplitQuery
 ) -> SelectPlan:
     """Plan a query over gathered leaves."""
@@ -310,7 +310,7 @@ def _leaf_of(
     shipped = tuple(name for name, _ in columns if name in used)
     if not shipped:
         # Counting rows needs some column.
-        name, position = _cheapest(table, positions) if not columns else columns[0]
+        name, position = _narrowest_column(table, positions) if not columns else columns[0]
         shipped, columns = (name,), columns or ((name, position),)
     return LeafPlan(
         input_name=source.input_name,
@@ -348,10 +348,12 @@ def _changes_input(source: ChangesSource, used: set[str]) -> ChangesInput:
 
 def _used_columns(source: BaseSource, used: set[str]) -> tuple[tuple[str, int], ...]:
     # Counting rows needs some column.
-    return tuple((name, at) for name, at in source.positions.items() if name in used) or (_cheapest(source.table, source.positions),)
+    return tuple((name, at) for name, at in source.positions.items() if name in used) or (
+        _narrowest_column(source.table, source.positions),
+    )
 
 
-def _cheapest(table: TableDescriptor, positions: Mapping[str, int]) -> tuple[str, int]:
+def _narrowest_column(table: TableDescriptor, positions: Mapping[str, int]) -> tuple[str, int]:
     """Return a narrow column, by which rows are counted."""
     kinds = {name: table.columns[position].type.kind for name, position in positions.items()}
     name = min(kinds, key=lambda name: (kinds[name] in (Kind.TEXT, Kind.BYTES, Kind.DECIMAL), positions[name]))

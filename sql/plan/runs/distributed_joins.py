@@ -27,11 +27,11 @@ DRIVER_ROWS_MIN = 50_000
 """Gathering fewer rows is as fast."""
 DRIVER_ROWS_PART = 2
 """The driver has at least so many times the rows of all other leaves together, because each node gets all of these."""
-BESIDE_BYTES_MAX = 24 << 20
+BROADCAST_BYTES_MAX = 24 << 20
 """Rows that are broadcast, at most: a request has its limit, and each node joins all of them with each cut of its rows."""
 EXCHANGED_BYTES_MIN = 64 << 20
 """Joining fewer rows at the gateway is as fast."""
-PARTED_VALUES_MIN = 100
+PARTITION_VALUES_MIN = 100
 """A column with fewer different values does not spread rows well."""
 EXCHANGE_MACHINES_MIN = 2
 """On one machine the same processors would do the same work, and the repartition besides."""
@@ -58,13 +58,13 @@ def plan_distributed(plan: SelectPlan, parameters: Sequence[Datum], runner: Stag
     leaf = next(leaf for leaf in driven.leaves if leaf.input_name == driver)
     assert leaf.partial is not None, "it joins the others"
     beside = {name: found[name] for name in leaf.partial.broadcast}
-    if _are_light(beside.values()) and DRIVER_ROWS_PART * sum(known.rows for known in beside.values()) <= found[driver].rows:
+    if _can_broadcast(beside.values()) and DRIVER_ROWS_PART * sum(known.rows for known in beside.values()) <= found[driver].rows:
         return driven
     heaviest = max(beside, key=lambda name: _bytes_of(beside[name]))
     edge = next((edge for edge in leaf.partial.edges if edge.source == heaviest), None)
     rest = [known for name, known in beside.items() if name != heaviest]
     is_worth_it = _bytes_of(found[driver]) + _bytes_of(beside[heaviest]) >= EXCHANGED_BYTES_MIN
-    if edge is None or not is_worth_it or runner.machines() < EXCHANGE_MACHINES_MIN or not _are_light(rest):
+    if edge is None or not is_worth_it or runner.machines() < EXCHANGE_MACHINES_MIN or not _can_broadcast(rest):
         return plan
     return with_hash_join(driven, driver, edge)
 
@@ -80,7 +80,7 @@ def _plan_repartitioned(
     for leaf in found.leaves:
         if leaf.partial is not None and leaf.partial.partitioning is not None:
             known = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(leaf.spans(parameters)))
-            partitioning = _cut_by(leaf.partial.partitioning, known)
+            partitioning = _refined_partitioning(leaf.partial.partitioning, known)
             if partitioning is None:
                 return None
             moved_bytes += _bytes_of(known)
@@ -89,11 +89,11 @@ def _plan_repartitioned(
     return msgspec.structs.replace(found, leaves=tuple(leaves)) if moved_bytes >= EXCHANGED_BYTES_MIN else None
 
 
-def _cut_by(partitioning: Partitioning, known: LeafEstimate) -> Partitioning | None:
+def _refined_partitioning(partitioning: Partitioning, known: LeafEstimate) -> Partitioning | None:
     """Choose the column and the bounds of a partitioning; None if all rows would stay together."""
     if not partitioning.is_sorted:
         best = max(partitioning.columns, key=lambda name: known.distinct(name) or 0.0)
-        return msgspec.structs.replace(partitioning, columns=(best,)) if (known.distinct(best) or 0.0) >= PARTED_VALUES_MIN else None
+        return msgspec.structs.replace(partitioning, columns=(best,)) if (known.distinct(best) or 0.0) >= PARTITION_VALUES_MIN else None
     sampled = known.sampled(partitioning.columns[0])
     if sampled is None:
         return None
@@ -120,6 +120,6 @@ def _bytes_of(known: LeafEstimate) -> float:
     return known.rows * known.width_bytes
 
 
-def _are_light(known: Iterable[LeafEstimate]) -> bool:
+def _can_broadcast(known: Iterable[LeafEstimate]) -> bool:
     """Return whether the rows of some leaves are few enough to be broadcast."""
-    return sum(map(_bytes_of, known)) <= BESIDE_BYTES_MAX
+    return sum(map(_bytes_of, known)) <= BROADCAST_BYTES_MAX

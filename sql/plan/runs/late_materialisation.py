@@ -11,9 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdb.sql.functions.registry import Volatility
-from dsdb.sql.ir.rewriting import column_names, find_nodes
-from dsdb.sql.ir.scalars import Call, Scalar
+from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.engine.select import LeafPlan
 from dsdb.sql.plan.estimates.estimate import estimate_leaf
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
@@ -62,11 +60,6 @@ def _keys_of(leaf: LeafPlan) -> LeafPlan | None:
     read = {**dict(zip(shipped, key)), **{name: position for name, position in leaf.columns if name in tested}}
     if len(set(names) - set(read.values())) < SPARED_COLUMNS_MIN or any(map(leaf.is_numeric, key)):
         return None
-    if any(map(_is_volatile, leaf.filters)):
+    if leaf.has_volatile_filter:
         return None
     return msgspec.structs.replace(leaf, columns=tuple(read.items()), outputs=None, shipped=shipped, texts={})
-
-
-def _is_volatile(condition: Scalar) -> bool:
-    """Return whether a condition may be true of a row in the first step, and false in the second."""
-    return Volatility.VOLATILE in [node.overload.volatility for node in find_nodes(condition, Call)]

@@ -146,7 +146,7 @@ def _leaf_sql(leaf: LeafPlan, parameters: Sequence[Datum], scan: str, more: Sequ
     return f"SELECT {distinct}{', '.join(outputs or leaf.shipped)} FROM {rows}{_tail_sql(leaf.tail, parameters)}"
 
 
-def parted_stage(leaf: LeafPlan, parameters: Sequence[Datum]) -> ExchangeStage:
+def repartition_stage(leaf: LeafPlan, parameters: Sequence[Datum]) -> ExchangeStage:
     """Return the stage that repartitions a leaf's rows and runs its query over each part.  Raises SqlErrors about a value."""
     assert leaf.partial is not None
     assert leaf.partial.partitioning is not None

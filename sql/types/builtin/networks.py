@@ -2,7 +2,7 @@
 
 An INET leaves out a prefix that is the whole address.  A CIDR has no bits set after its prefix.
 
-Not here: their functions and operators (`dsdb.sql.functions.network.inet`).
+Not here: their functions and operators (`dsdb.sql.functions.network`).
 """
 
 import functools

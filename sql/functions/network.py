@@ -1,4 +1,4 @@
-"""Functions and operators of INET and CIDR.  Most take an INET, to which a CIDR converts."""
+"""Functions and operators of network addresses.  Most of those for INET also take a CIDR, which converts to it."""
 
 import operator
 import struct
@@ -7,6 +7,7 @@ from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError, NumericOutOfRangeError
 from dsdb.sql.functions.registry import define
+from dsdb.sql.types.builtin.macaddr import bytes_of
 from dsdb.sql.types.builtin.networks import V4_BITS, Address, address_of, joined_words
 from dsdb.storage.datum import INT64_MAX, INT64_MIN
 
@@ -113,3 +114,26 @@ _define("netmask(inet) -> inet", lambda address: _mask(address, ~address.host_ma
 _define("network(inet) -> cidr", lambda address: address.network().cidr())
 _define("set_masklen(inet, int4) -> inet", lambda address, prefix: _with_prefix(address, prefix).inet())
 _define("set_masklen(cidr, int4) -> cidr", lambda address, prefix: _with_prefix(address, prefix).network().cidr())
+
+
+# ---- MACADDR and MACADDR8 ----
+
+
+def _mac_bitwise(combine: Callable[[int, int], int]) -> Callable[[str, str], str]:
+    return lambda one, other: bytes(map(combine, bytes_of(one), bytes_of(other))).hex(":")
+
+
+def _inverted(address: str) -> str:
+    return bytes([byte ^ 0xFF for byte in bytes_of(address)]).hex(":")
+
+
+def _define_mac(code: str, zeros: str) -> None:
+    define(f"&({code}, {code}) -> {code}", engine="{udf}", evaluate=_mac_bitwise(operator.and_))
+    define(f"|({code}, {code}) -> {code}", engine="{udf}", evaluate=_mac_bitwise(operator.or_))
+    define(f"~({code}) -> {code}", engine="{udf}", evaluate=_inverted)
+    define(f"trunc({code}) -> {code}", engine=f"(left({{0}}, 9) || '{zeros}')", evaluate=lambda address: address[:9] + zeros)
+
+
+_define_mac("macaddr", "00:00:00")
+_define_mac("macaddr8", "00:00:00:00:00")
+define("macaddr8_set7bit(macaddr8) -> macaddr8", engine="{udf}", evaluate=lambda address: f"{int(address[:2], 16) | 2:02x}{address[2:]}")
