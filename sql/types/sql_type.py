@@ -144,7 +144,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     @property
     def evaluated(self) -> "SqlType":
         """The type that expressions have: the base, without a `modifier`, and without the order of a table's keys."""
-        if self.element is self.domain is self.collation is self.modifier is None:
+        if self.element is None and self.domain is None and self.collation is None and self.modifier is None:
             return self
         if (self.element or self).collation is not None:
             return self.base.unkeyed

@@ -30,8 +30,8 @@ def clear_error_frames() -> None:
     """
     with _errors_lock:
         errors = [*_errors]
-    for error in (*errors, *(error.__context__ for error in errors)):
-        for frame, _ in traceback.walk_tb(error and error.__traceback__):
+    for each in (*errors, *[error.__context__ or error for error in errors]):
+        for frame, _ in traceback.walk_tb(each.__traceback__):
             if frame.f_globals.get("__package__") == __package__:
                 with contextlib.suppress(RuntimeError):  # the frame is still running
                     frame.clear()

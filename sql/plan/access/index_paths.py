@@ -127,7 +127,7 @@ class BoundIndex(NamedTuple):
     predicate: Sequence[Scalar] = ()
 
 
-class _Definition(NamedTuple):
+class _Definition(msgspec.Struct, frozen=True):
     """A usable index.  Its scalars name each column by its position.
 
     needs: the positions of the columns of which a query must name one to gain from the index; None if it need not.
