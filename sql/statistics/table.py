@@ -68,6 +68,12 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
         """A sample of the rows, with columns named by `field_name`; None if the sample is not loaded."""
         return deserialize_table(self.sample).combine_chunks() if self.sample else None
 
+    @cached_property
+    def sample_columns(self) -> dict[str, pa.Array]:
+        """The columns of that sample by their names; none if it is empty."""
+        rows = self.sample_rows
+        return {name: each.chunk(0) for name, each in zip(rows.column_names, rows.columns)} if rows is not None and rows.num_rows else {}
+
     def of_part(self, rows: int, columns: Sequence[ColumnStatistics], sample: pa.Table) -> "TableStatistics":
         """Return statistics of some of the rows, perhaps with further columns."""
         part = msgspec.structs.replace(self, rows=rows, columns=tuple(columns), sample=b"")

@@ -48,19 +48,18 @@ class UnclearError(Exception):
 
 
 class SampledRows:
-    """A sample.  columns: the name in it and the type of each column, by the engine name that one use of its table gives it."""
+    """A sample.  columns: the values and the type of each column, by the engine name that one use of its table gives it."""
 
-    def __init__(self, rows: pa.Table, columns: Mapping[str, tuple[str, SqlType]], parameters: Sequence[Datum]) -> None:
-        self._rows = rows
+    def __init__(self, row_count: int, columns: Mapping[str, tuple[pa.Array, SqlType]], parameters: Sequence[Datum]) -> None:
         self.columns = columns
-        self.row_count: int = rows.num_rows
+        self.row_count = row_count
         self._parameters = parameters
 
     def column(self, name: str) -> pa.Array:
         """Return a column.  Raises UnclearError if the sample does not have it."""
         if name not in self.columns:
             raise UnclearError(name)
-        return self._rows.column(self.columns[name][0]).chunk(0)
+        return self.columns[name][0]
 
     def passing(self, condition: Scalar) -> pa.Array | None:
         """Say of each row whether it passes a bound condition, or NULL.  Return None if that takes more than whole columns."""

@@ -161,13 +161,11 @@ class Selectivity:
 
     @cached_property
     def _sample(self) -> SampledRows | None:
-        rows = None if self._statistics is None else self._statistics.sample_rows
-        if rows is None or not rows.num_rows:
+        if self._statistics is None or not (arrays := self._statistics.sample_columns):
             return None
-        names = set(rows.column_names)
-        fields = {name: self._table.columns[position] for name, position in self._columns.items()}
-        columns = {name: (field_name(each.column_id), each.type) for name, each in fields.items() if field_name(each.column_id) in names}
-        return SampledRows(rows, columns, self._assumptions.values or ())
+        fields = [(name, self._table.columns[position]) for name, position in self._columns.items()]
+        columns = {name: (arrays[key], each.type) for name, each in fields if (key := field_name(each.column_id)) in arrays}
+        return SampledRows(len(next(iter(arrays.values()))), columns, self._assumptions.values or ())
 
     def _is_testable(self, node: Scalar) -> bool:
         return self._sample is not None and len(own_nodes(node)) <= _TESTED_NODES_MAX and self._assumptions.may_evaluate(node)
