@@ -84,7 +84,7 @@ def main() -> None:
     parser.add_argument("--kind", choices=KINDS, action="append")
     options = parser.parse_args()
     # An embedded node leaves garbage collection to its program.  With a full plan cache, that takes seconds, and sessions lose their locks.
-    with Server() as server, run_search(server.url) as search:
+    with Server() as server, run_search(f"dsdb://{server.host}:{server.port}") as search:
         until, seed = time.monotonic() + options.minutes * 60, options.seed
         while seed == options.seed or time.monotonic() < until:
             for kind in options.kind or KINDS:
