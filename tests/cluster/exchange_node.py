@@ -24,7 +24,7 @@ async def _has_no_local_replica(reader: local_scan.LocalReader, scans: Sequence[
 def main() -> None:
     sizes = {"DRIVER_ROWS_MIN": 1, "EXCHANGED_BYTES_MIN": 0, "EXCHANGE_MACHINES_MIN": 1, "PARTITION_VALUES_MIN": 0}
     changes = [(distributed_joins, name, value) for name, value in sizes.items()]
-    changes += [(distributed_joins, "_are_light", _are_others_light), (local_scan.LocalReader, "has", _has_no_local_replica)]  # type: ignore[list-item]
+    changes += [(distributed_joins, "_can_broadcast", _are_others_light), (local_scan.LocalReader, "has", _has_no_local_replica)]  # type: ignore[list-item]
     for module, name, value in changes:
         mock.patch.object(module, name, value).start()
     run(prog_name="dsdb")

@@ -78,7 +78,7 @@ def _broadcast_sometimes(plans: BroadcastPlans, driver: str) -> SelectPlan | Non
     return _driven_by(plans, driver) if _chance.random() < 0.5 else None
 
 
-def _are_light_sometimes(known: object) -> bool:
+def _can_broadcast_sometimes(known: object) -> bool:
     """Treat the sent rows as few in half of the joins, so that these broadcast them and the others use a hash join."""
     return _chance.random() < 0.5
 
@@ -130,7 +130,7 @@ def small_sizes() -> Iterator[None]:
             (distributed_joins, "_plan_repartitioned", _repartition_sometimes),
             (column_refresh, "LOOK_S", 0.01),
             (column_refresh, "REFRESH_SHARE", 1.0),
-            (distributed_joins, "_are_light", _are_light_sometimes),
+            (distributed_joins, "_can_broadcast", _can_broadcast_sometimes),
         ):
             stack.enter_context(mock.patch.object(module, name, value))
         stack.enter_context(small_bulk_limits(3))
