@@ -17,7 +17,6 @@ Not here: which of them a plan uses (`tree.scans`).
 """
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
@@ -104,8 +103,9 @@ def index_paths(
     assumptions: let the values of parameters imply the predicate of a partial index.
     """
     named = {positions[name] for name in column_names([*conjuncts, *order]) if name in positions}
-    known = [each for each in _definitions(table, names).values() if each.needs is None or not each.needs.isdisjoint(named)]
-    bound = [(each.index, _for_query(each, conjuncts, positions, assumptions)) for each in known if not each.index.method]
+    plain = [index for index in table.indexes if not index.method]
+    known = [each for each in _definitions(table, plain, names) if each.needs is None or not each.needs.isdisjoint(named)]
+    bound = [(each.index, _for_query(each, conjuncts, positions, assumptions)) for each in known]
     return [_path(table, index, found, conjuncts, positions, names) for index, found in bound if found is not None]
 
 
@@ -138,19 +138,24 @@ class _Definition(msgspec.Struct, frozen=True):
     needs: frozenset[int] | None
 
 
-def _definitions(table: TableDescriptor, names: Names | None) -> Mapping[int, _Definition]:
-    """Return the usable indexes by id.  They are cached with the table, unless they have users' objects, which change on their own."""
-    return rows_of(table).memo(_bind_definitions) if names is None else _bind_definitions(table, names)
+def _definitions(table: TableDescriptor, indexes: Sequence[IndexDescriptor], names: Names | None) -> list[_Definition]:
+    """Return the usable ones of some indexes.  They are cached with the table, unless it has users' objects, which change on their own."""
+    known = rows_of(table).memo(_all_definitions) if names is None else {each.index_id: _definition(table, each, names) for each in indexes}
+    return [found for index in indexes if (found := known[index.index_id]) is not None]
 
 
-def _bind_definitions(table: TableDescriptor, names: Names | None = None) -> Mapping[int, _Definition]:
-    definitions = {}
-    for index in table.indexes:
-        if index.state is IndexState.PUBLIC and not is_outdated(table, index, names) and not has_other_version(index):
-            with suppress(UndefinedObjectError):  # it names a type that no column has
-                bound = _bind_index(table, index, names)
-                definitions[index.index_id] = _Definition(index, bound, None if index.method else _needed_columns(table, index, bound))
-    return definitions
+def _all_definitions(table: TableDescriptor) -> Mapping[int, _Definition | None]:
+    return {index.index_id: _definition(table, index, None) for index in table.indexes}
+
+
+def _definition(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> _Definition | None:
+    if index.state is not IndexState.PUBLIC or is_outdated(table, index, names) or has_other_version(index):
+        return None
+    try:
+        bound = _bind_index(table, index, names)
+    except UndefinedObjectError:
+        return None  # it names a type that no column has
+    return _Definition(index, bound, None if index.method else _needed_columns(table, index, bound))
 
 
 def _bind_index(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> BoundIndex:
@@ -177,8 +182,8 @@ def bound_index(
     table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
 ) -> BoundIndex | None:
     """Return an index in terms of a query; None if it may lack rows that satisfy some conditions."""
-    definition = _definitions(table, names).get(index.index_id)
-    return None if definition is None else _for_query(definition, conjuncts, positions, None)
+    usable = _definitions(table, [index], names)
+    return _for_query(usable[0], conjuncts, positions, None) if usable else None
 
 
 def _for_query(

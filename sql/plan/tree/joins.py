@@ -197,6 +197,9 @@ class _JoinSearch:
 
     def _with_lookups(self, joined: _Joined, but: int | None = None) -> _Joined:
         """Join the tables of which the conditions pin one row, each after those that give its key.  No other order is much cheaper."""
+        if not all(item.may_repeat for item in self._items):
+            # Such an item stops at a LIMIT only if it comes first.  Elsewhere it would lock all its rows, or call nextval() for them.
+            return joined
         while (at := next((at for at in self._ready(joined) if at != but and self._is_pinned(joined, at)), None)) is not None:
             new = self._added(joined, at)
             if new.plan is None or not new.plan.estimate.is_single:

@@ -122,3 +122,16 @@ SELECT string_agg(id::text, repeat('-', nullif(id, 3)) ORDER BY id), string_agg(
 string_agg | string_agg
 1--23----4 | 0100111
 SELECT 1
+
+# A sub-query with effects stops at a LIMIT, also beside a table of which the conditions pin one row.
+SELECT x.n FROM (SELECT id, nextval('s') AS n FROM j) x, j pinned WHERE pinned.id = 1 LIMIT 1;
+---
+n
+7
+SELECT 1
+
+SELECT currval('s');
+---
+currval
+7
+SELECT 1
