@@ -392,9 +392,13 @@ def _filter_clause(node: AggregateCall) -> str:
     return f" FILTER (WHERE {f'CASE WHEN {_render_condition(condition)} THEN TRUE END' if has_guard(condition) else render(condition)})"
 
 
+def _partition_key(node: Scalar) -> str:
+    return render(node) if node.type.has_plain_equality and not node.type.is_array else _sort_key(node, render(node))
+
+
 def _over_clause(over: Over) -> str:
     partition, (order, frame) = over.partition, _with_wide_range(list(over.order), over.frame)
-    parts = ["PARTITION BY " + ", ".join([_sort_key(item, render(item)) for item in partition])] if partition else []
+    parts = ["PARTITION BY " + ", ".join(map(_partition_key, partition))] if partition else []
     if order:
         parts.append(f"ORDER BY {_render_order(order)}")
     if frame is not None:

@@ -215,7 +215,8 @@ def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     field = coerce(binder.bind(arguments[0]), TEXT)
     source, position = binder.bind(arguments[1]), position_of(node)
     if is_constant(field):
-        return _date_part(ascii_lower(str(constant_of(field))), source, position)
+        given = constant_of(field)
+        return constant(None, DOUBLE) if given is None else _date_part(ascii_lower(str(given)), source, position)
     # Each field has its own SQL for the engine, so the value of the argument chooses among all that the type has.
     source, parts = coerce(source, TIMESTAMPTZ) if is_unknown(source) else source, {}
     for name in FIELD_NAMES:

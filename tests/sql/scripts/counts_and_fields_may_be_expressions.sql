@@ -136,3 +136,9 @@ current_setting | current_setting
 repeatable read | on
 SELECT 1
 COMMIT
+
+SELECT date_part(NULL, date '2020-01-01') IS NULL AS is_null;
+---
+is_null
+t
+SELECT 1
