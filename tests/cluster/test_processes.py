@@ -8,6 +8,7 @@ import urllib.request
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -137,7 +138,7 @@ def test_a_client_fails_over_to_another_host_of_its_url(cluster: ProcessCluster)
 
 @pytest.mark.long
 def test_a_restarted_node_has_its_data(store: Path) -> None:
-    with forked.fresh():  # one start without the test's fork server, as users start it
+    with mock.patch.object(subprocess, "Popen", forked.Popen.__base__):  # one start without the test's fork server, as users start it
         node = NodeProcess(store).start()
     try:
         with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection, connection.cursor() as cursor:
