@@ -13,7 +13,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from functools import partial, reduce
+from functools import cached_property, partial, reduce
 from operator import itemgetter
 from typing import Any, NoReturn, TypeAlias, TypeVar
 
@@ -57,15 +57,14 @@ class _RefusingCodec(KeyCodec):
     def __init__(self, columns: Sequence[KeyColumn], index: IndexDescriptor) -> None:
         super().__init__(columns)
         self._index = index
-        self.encode = self._refuse
 
-    def encode_prefix(self, values: Sequence[Datum], prefix: bytes = b"") -> bytes:
-        return self._refuse() if values else prefix
+    def term(self, operands: Sequence[str], bind: Callable[[object], str]) -> str:
+        return f"{bind(self._refuse)}()" if operands else super().term(operands, bind)
 
     def encode_batch(self, columns: Sequence[pa.Array], prefix: bytes = b"") -> list[bytes]:
         self._refuse()
 
-    def _refuse(self, *_: object) -> NoReturn:
+    def _refuse(self) -> NoReturn:
         raise other_version_error(self._index, is_primary=not self._index.rows_id)
 
 
@@ -148,16 +147,31 @@ class TableRows:
         """Tell whether no other row may have the key of this row: not if NULL, which equals nothing, makes it distinct."""
         return not self._suffix_positions or None not in self._key_values(row)
 
-    def key(self, row: Sequence[Datum]) -> bytes:
-        """Return the key of a row.  Raises ProgramLimitError if it is too long."""
+    def key_maker(self, positions: Sequence[int], define: Callable[[Sequence[Datum]], T]) -> Callable[[Sequence[Datum]], bytes | T]:
+        """Return a generated function from a row to the key of its values at some positions, which are in key order.
+
+        define: does the same by `key_of`.  It gets the uncommon cases: NULL, invalid values, long keys and buckets.
+        """
+        return define if self.buckets is not None else self.key_codec.row_encoder(define, KEY_BYTES_MAX, self.prefix, *positions)
+
+    @cached_property
+    def key(self) -> Callable[[Sequence[Datum]], bytes]:
+        """Returns the key of a row.  Raises as `key_of` does."""
+        return self.key_maker(self.key_positions, self._define_key)
+
+    @cached_property
+    def key_of(self) -> Callable[[Sequence[Datum]], bytes]:
+        """Returns the key for the values of the key's columns, in key order.  Raises NumericOutOfRangeError, ProgramLimitError."""
+        return self.key_maker(range(len(self.key_positions)), self._define_key_of)
+
+    def _define_key(self, row: Sequence[Datum]) -> bytes:
         values = self._key_values(row)
-        key = self.key_of(values)
+        key = self._define_key_of(values)
         if self._suffix_positions and None in values:
             key = self._suffix_codec.encode([row[position] for position in self._suffix_positions], key)
         return key
 
-    def key_of(self, values: Sequence[Datum]) -> bytes:
-        """Return the key for the values of the key's columns, in key order."""
+    def _define_key_of(self, values: Sequence[Datum]) -> bytes:
         try:
             key = self.key_codec.encode(values, self.prefix) if self.buckets is None else self.buckets.encode(values)
         except ValueRangeError as error:
@@ -241,18 +255,20 @@ class TableRows:
     def _too_long(self, size: int) -> ProgramLimitError:
         return ProgramLimitError(f'a primary key of {size} bytes in table "{self.table.name}": at most {KEY_BYTES_MAX} are possible')
 
-    def value(self, row: Sequence[Datum]) -> bytes:
-        """Return the stored value of a row.
+    @cached_property
+    def value(self) -> Callable[[Sequence[Datum]], bytes]:
+        """Returns the stored value of a row.
 
         Raises NumericOutOfRangeError, DatetimeOverflowError for a datum that its column cannot store; ProgramLimitError.
         """
+        return self._codec.encoder(self._refuse_row, ROW_BYTES_MAX)
+
+    def _refuse_row(self, row: Sequence[Datum]) -> NoReturn:
         try:
             value = self._codec.encode(row)
         except ValueRangeError as error:
             raise out_of_range(f'a value of table "{self.table.name}"', error) from error
-        if len(value) > ROW_BYTES_MAX:
-            raise self.too_large(len(value))
-        return value
+        raise self.too_large(len(value))
 
     def too_large(self, size: int) -> ProgramLimitError:
         """Return the error for a row that is too large to be stored."""

@@ -22,29 +22,10 @@ from dsdb.storage.encoding.row_arrow import (
 )
 
 
-def _text_tail(value: str) -> bytes:
-    raw = value.encode()
-    if 0 in raw:
-        raise ValueError("text with a NUL character")
-    return raw
-
-
-def _bytes_tail(value: bytes) -> bytes:
-    if type(value) is not bytes:
-        raise TypeError("not bytes")
-    return value
-
-
 def _row_tail(value: tuple[Any, ...]) -> bytes:
     if type(value) is not tuple:
         raise TypeError("not a row")
     return encode_composite(value)
-
-
-def _uuid(value: bytes) -> bytes:
-    if type(value) is not bytes or len(value) != 16:
-        raise ValueError("a UUID has 16 bytes")
-    return value
 
 
 def _nanoseconds(microseconds: int) -> int:
@@ -53,8 +34,8 @@ def _nanoseconds(microseconds: int) -> int:
     return microseconds * 1000
 
 
-def _refuse() -> int:
-    raise ValueError("out of range")
+def _refuse(reason: str = "out of range") -> int:
+    raise ValueError(reason)
 
 
 ENCODER_SCOPE: dict[str, Any] = {
@@ -62,11 +43,8 @@ ENCODER_SCOPE: dict[str, Any] = {
     "integral": EXACT.to_integral_exact,
     "multiply": EXACT.multiply,
     "bool_byte": {False: 0, True: 1},
-    "spelling": lambda value: plain_spelling(value).encode(),
-    "text": _text_tail,
-    "raw": _bytes_tail,
+    "spelling": plain_spelling,
     "row": _row_tail,
-    "uuid": _uuid,
     "nanoseconds": _nanoseconds,
     "refuse": _refuse,
 }
@@ -89,15 +67,22 @@ def fixed_terms(column: LayoutColumn, name: str) -> list[str]:
         case Kind.INTERVAL:
             return [f"{name}[0]", f"{name}[1]", f"nanoseconds({name}[2])"]
         case Kind.UUID:
-            return [f"uuid({name})"]
+            return [f"({name} if type({name}) is bytes and len({name}) == 16 else refuse('a UUID has 16 bytes'))"]
         case _:
             return [name]
 
 
 def tail_term(column: LayoutColumn, name: str) -> str:
     """Return the expression for the bytes of a variable column."""
-    encoder = {Kind.DECIMAL: "spelling", Kind.TEXT: "text", Kind.ROW: "row"}.get(column.kind, "raw")
-    return f"{encoder}({name})"
+    match column.kind:
+        case Kind.DECIMAL:
+            return f"spelling({name}).encode()"
+        case Kind.TEXT:
+            return rf"(refuse('text with a NUL character') if '\0' in {name} else {name}.encode())"
+        case Kind.ROW:
+            return f"row({name})"
+        case _:
+            return f"({name} if type({name}) is bytes else refuse('not bytes'))"
 
 
 def _fail(message: str) -> None:

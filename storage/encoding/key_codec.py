@@ -9,7 +9,8 @@ Invariants:
 - Two tuples have the same bytes exactly if SQL considers them equal.  Here NULL equals NULL.
 - No key is a prefix of another key with the same columns, and no column value of another one.
 
-Each codec compiles one expression for tuples without NULL.  `_encode_parts` defines the format, and encodes the other tuples.
+`KeyCodec.term` is one Python expression for tuples without NULL, which generated functions contain.  `_encode_parts` defines the format,
+and encodes the other tuples.
 
 Not here: the bytes before the columns (`keys`); which values need a conversion (`dsdb.sql.types.key_forms`).
 """
@@ -17,6 +18,7 @@ Not here: the bytes before the columns (`keys`); which values need a conversion 
 import functools
 import struct
 from collections.abc import Callable, Sequence
+from itertools import groupby
 from typing import Any, NamedTuple, cast
 
 import msgspec
@@ -31,6 +33,27 @@ from dsdb.storage.errors import KeyFormatError, ValueRangeError
 from dsdb.storage.keys import Span, prefix_end
 
 NULL_FIRST, PRESENT, NULL_LAST = b"\x01", b"\x02", b"\x03"
+_PACKED_KINDS = frozenset({*key_parts.INTEGER_BOUNDS, Kind.FLOAT})
+_STRUCT_LETTERS = {1: "B", 4: "I", 8: "Q"}
+_BOOL_BYTES = {False: 0, True: 1}
+_ENCODER = """
+def made(values, prefix=b""):
+    try:
+        [{names}] = values
+        return prefix + {term}
+    except refusals:
+        return define(values, prefix)
+"""
+_ROW_ENCODER = """
+def made(define, bytes_max, prefix, {names}):
+    def key_of_row(row):
+        try:
+            key = prefix + {term}
+        except refusals:
+            return define(row)
+        return key if len(key) <= bytes_max else define(row)
+    return key_of_row
+"""
 
 
 class KeyColumn(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -74,13 +97,56 @@ class KeyCodec:
         ]
         self._is_decoded_at_once = key_batches.DECODED_AT_ONCE.issuperset(column.kind for column in self.columns)
         self._directions = [column.descending for column in self.columns]
-        self.encode: Callable[..., bytes] = _compile_encoder(self.columns, self._encode_all)
+        self._prefix_encoders: dict[int, Callable[..., bytes]] = {}
+        """By the number of columns; each is compiled at its first use."""
+
+    def term(self, operands: Sequence[str], bind: Callable[[object], str]) -> str:
+        """Return the expression for the bytes of the first columns.  For NULL and invalid values it raises one of `key_parts.REFUSALS`.
+
+        operands: an expression for each value, which may be evaluated several times; bind: returns the name of an object in the source.
+        For (INT, DATE descending, DECIMAL) it is `pack(2, a + 9223372036854775808, 2, 2147483647 - b) + b"\\x02" + body(c)`.
+        """
+        terms: list[str] = []
+        for is_packed, pairs in groupby(zip(self.columns, operands), lambda pair: pair[0].kind in _PACKED_KINDS):
+            if is_packed:
+                letters, numbers = zip(*[_packed(column, operand, bind) for column, operand in pairs])
+                pack = struct.Struct(">B" + "B".join(letters)).pack
+                terms.append(f"{bind(pack)}(2, {', 2, '.join(numbers)})")
+            else:
+                terms += [f"{PRESENT!r} + {_body(column, operand, bind)}" for column, operand in pairs]
+        return " + ".join(terms) or 'b""'
+
+    def _compiled(self, source: str, operands: Sequence[str], **scope: object) -> Callable[..., Any]:
+        """Return the function `made` of a source, in which `{term}` stands for the bytes of some operands."""
+
+        def bind(value: object) -> str:
+            scope[name := f"g{len(scope)}"] = value
+            return name
+
+        scope["refusals"] = key_parts.REFUSALS
+        exec(source.replace("{term}", self.term(operands, bind)), scope)
+        return cast(Callable[..., Any], scope["made"])
+
+    def _compile_encoder(self, count: int, define: Callable[[Sequence[Datum], bytes], bytes]) -> Callable[..., bytes]:
+        names = [f"v{at}" for at in range(count)]
+        return self._compiled(_ENCODER.replace("{names}", ", ".join(names)), names, define=define)
+
+    @functools.cached_property
+    def encode(self) -> Callable[..., bytes]:
         """encode(values, prefix=b"") returns `prefix` and the bytes of all columns.
 
         Raises ValueRangeError if a value has the wrong kind or is out of range, and if the number of values is wrong.
         """
-        self._prefix_encoders = {len(self.columns): self.encode}
-        """By the number of columns; each is compiled at its first use."""
+        return self._compile_encoder(len(self.columns), self._encode_all)
+
+    @functools.cached_property
+    def row_encoder(self) -> Callable[..., Callable[[Sequence[Datum]], Any]]:
+        """row_encoder(define, bytes_max, prefix, *positions) returns a function from a row to the key of its values at some positions.
+
+        That function returns `define(row)` if a value is NULL or invalid, or the key is too long.
+        """
+        names = [f"p{at}" for at in range(len(self.columns))]
+        return self._compiled(_ROW_ENCODER.replace("{names}", ", ".join(names)), [f"row[{name}]" for name in names])
 
     def _encode_all(self, values: Sequence[Datum], prefix: bytes) -> bytes:
         if len(values) != len(self.columns):
@@ -92,7 +158,7 @@ class KeyCodec:
         if (encode := self._prefix_encoders.get(len(values))) is None:
             if len(values) > len(self.columns):
                 raise ValueRangeError(f"{len(values)} values for a key of {len(self.columns)} columns")
-            encode = self._prefix_encoders[len(values)] = _compile_encoder(self.columns[: len(values)], self._encode_parts)
+            encode = self._prefix_encoders[len(values)] = self._compile_encoder(len(values), self._encode_parts)
         return encode(values, prefix)
 
     def _encode_parts(self, values: Sequence[Datum], prefix: bytes) -> bytes:
@@ -197,10 +263,7 @@ def key_codec(columns: tuple[KeyColumn, ...]) -> KeyCodec:
 
 def _encoder(column: KeyColumn) -> Callable[[Any], bytes]:
     encode, convert = part_encoder(column.shape), column.convert
-    if convert is None:
-        return encode
-    # The compiled encoder finds NULL by a refusal, and `convert` may do anything with it.
-    return lambda value: encode(convert(_refuse() if value is None else value))
+    return encode if convert is None else lambda value: encode(convert(value))
 
 
 def _converted(column: KeyColumn, array: pa.Array) -> pa.Array:
@@ -210,66 +273,30 @@ def _converted(column: KeyColumn, array: pa.Array) -> pa.Array:
     return datums_to_arrow(LayoutColumn(column_id=0, kind=column.kind, shape=column.shape if column.fields else None), held)
 
 
-_STRUCT_LETTERS = {1: "B", 4: "I", 8: "Q"}
-_BOOL_BYTES = {False: 0, True: 1}
-
-
-def _compile_encoder(columns: tuple[KeyColumn, ...], define: Callable[[Sequence[Datum], bytes], bytes]) -> Callable[..., bytes]:
-    """Compile `encode(values, prefix)`: one expression without branches, with `define` as the fallback.
-
-    For (INT, DATE descending, TEXT) the expression is
-    `prefix + pack0(2, v0 + 9223372036854775808, 2, 2147483647 - v1) + PRESENT + text(v2)`.
-    For NULLs and invalid values it raises one of `key_parts.REFUSALS`, and `encode` then calls `define`.
-    """
-    scope: dict[str, Any] = {"define": define, "refusals": key_parts.REFUSALS, "PRESENT": PRESENT, "COMPLEMENT": key_parts.COMPLEMENT}
-    terms: list[str] = []
-    letters, arguments = "", list[str]()
-
-    def close_pack() -> None:
-        nonlocal letters, arguments
-        if letters:
-            scope[f"pack{len(terms)}"] = struct.Struct(">" + letters).pack
-            terms.append(f"pack{len(terms)}({', '.join(arguments)})")
-            letters, arguments = "", []
-
-    for position, column in enumerate(columns):
-        if column.kind in key_parts.INTEGER_BOUNDS or column.kind is Kind.FLOAT:
-            letter, argument = _packed(column, f"v{position}", scope)
-            letters += "B" + letter
-            arguments += ["2", argument]
-        else:
-            close_pack()
-            scope[f"body{position}"] = _encoder(column)
-            terms.append(f"PRESENT + body{position}(v{position})" + (".translate(COMPLEMENT)" if column.descending else ""))
-    close_pack()
-    names = "".join(f"v{position}, " for position in range(len(columns)))
-    source = f"""
-def encode(values, prefix=b""):
-    try:
-        ({names}) = values
-        return prefix + {" + ".join(terms) or 'b""'}
-    except refusals:
-        return define(values, prefix)
-"""
-    exec(source, scope)
-    return cast(Callable[..., bytes], scope["encode"])
-
-
-def _packed(column: KeyColumn, name: str, scope: dict[str, Any]) -> tuple[str, str]:
+def _packed(column: KeyColumn, operand: str, bind: Callable[[object], str]) -> tuple[str, str]:
     """Return the struct letter of a column of fixed width, and the expression for its unsigned integer."""
     if column.kind is Kind.FLOAT:
-        scope["float_bits"] = key_parts.float_bits
-        return "Q", f"{2**64 - 1} - float_bits({name})" if column.descending else f"float_bits({name})"
+        bits = f"{bind(key_parts.float_bits)}({operand})"
+        return "Q", f"{2**64 - 1} - {bits}" if column.descending else bits
     width, low, high = key_parts.INTEGER_BOUNDS[column.kind]
-    value = name
     if column.kind is Kind.BOOL:
-        scope["bool_bytes"] = _BOOL_BYTES
-        value = f"bool_bytes[{name}]"
+        operand = f"{bind(_BOOL_BYTES)}[{operand}]"
     elif high - low != 256**width - 1:
         # The struct accepts a wider range than the kind, so check it here.
-        scope["refuse"] = _refuse
-        value = f"({name} if {low} <= {name} <= {high} else refuse())"
-    return _STRUCT_LETTERS[width], f"{256**width - 1 + low} - {value}" if column.descending else f"{value} + {-low}"
+        operand = f"({operand} if {low} <= {operand} <= {high} else {bind(_refuse)}())"
+    return _STRUCT_LETTERS[width], f"{256**width - 1 + low} - {operand}" if column.descending else f"{operand} + {-low}"
+
+
+def _body(column: KeyColumn, operand: str, bind: Callable[[object], str]) -> str:
+    """Return the expression for the bytes of another column."""
+    if column.convert is not None:
+        # A conversion may do anything with NULL.
+        body = f"{bind(part_encoder(column.shape))}({bind(column.convert)}({bind(_refuse)}() if {operand} is None else {operand}))"
+    elif column.kind is Kind.TEXT:
+        body = rf"({bind(_refuse)}() if '\0' in {operand} else {operand}.encode() + b'\0')"
+    else:
+        body = f"{bind(part_encoder(column.shape))}({operand})"
+    return f"{body}.translate({bind(key_parts.COMPLEMENT)})" if column.descending else body
 
 
 def _refuse() -> int:

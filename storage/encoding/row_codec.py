@@ -28,9 +28,10 @@ Not here: Arrow types and datums ⇄ Arrow (`row_arrow`); rows in bulk (`row_bat
 
 import functools
 import struct
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import Any, cast
+from typing import Any, NoReturn, cast
 
 import msgspec
 import pyarrow as pa
@@ -39,13 +40,7 @@ from dsdb.storage.datum import CALENDAR_BOUNDS, Datum, Kind
 from dsdb.storage.encoding import row_batches
 from dsdb.storage.encoding.array_encoding import array_decoder, array_encoder
 from dsdb.storage.encoding.datum_terms import DECODER_SCOPE, ENCODER_SCOPE, fixed_terms, fixed_value, tail_term, tail_value
-from dsdb.storage.encoding.row_arrow import (
-    LayoutColumn,
-    arrow_type,
-    check_kinds,
-    field_name,
-    rows_to_batch,
-)
+from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, check_kinds, field_name, rows_to_batch
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape
 from dsdb.storage.errors import CorruptionError, TimeRangeError, UnknownLayoutError, ValueRangeError
 
@@ -72,34 +67,33 @@ class RowCodec:
         self._positions = {column.column_id: position for position, column in enumerate(layout.columns)}
         self._decoders: dict[tuple[int | None, ...], Callable[[bytes], tuple[Datum, ...]]] = {}
 
-    # Both are compiled at their first use: a series of migrations makes many layouts that never have a row.
+    # These are compiled at their first use: a series of migrations makes many layouts that never have a row.
     @cached_property
-    def _encode(self) -> Callable[[Sequence[Datum]], bytes]:
+    def encoder(self) -> Callable[[Callable[[Sequence[Datum]], bytes], int], Callable[[Sequence[Datum]], bytes]]:
+        """encoder(refuse, bytes_max) returns a function like `encode`, which calls `refuse(values)` for a wrong or too large row."""
         return _compile_encoder(self.shape)
+
+    @cached_property
+    def encode(self) -> Callable[[Sequence[Datum]], bytes]:
+        """Encodes a row from one datum for each column.  Raises ValueRangeError, which names the position and the value."""
+        return self.encoder(self._refuse, sys.maxsize)
 
     @cached_property
     def decode(self) -> Callable[[bytes], tuple[Datum, ...]]:
         """Decodes all columns.  Raises CorruptionError."""
         return self.decoder(range(len(self.layout.columns)))
 
-    def encode(self, values: Sequence[Datum]) -> bytes:
-        """Encode a row from one datum for each column.  Raises ValueRangeError, which names the position and the value."""
-        try:
-            return self._encode(values)
-        except _REFUSALS as error:
-            raise self._refusal(values) from error
-
-    def _refusal(self, values: Sequence[Datum]) -> ValueRangeError:
-        """Return the error for a row that failed to encode.  Encodes each value alone to find the wrong one."""
+    def _refuse(self, values: Sequence[Datum]) -> NoReturn:
+        """Raise the error for a row that failed to encode.  Encodes each value alone to find the wrong one."""
         if len(values) != len(self.layout.columns):
-            return ValueRangeError(f"{len(values)} values for a row of {len(self.layout.columns)} columns")
+            raise ValueRangeError(f"{len(values)} values for a row of {len(self.layout.columns)} columns")
         for position, (column, value) in enumerate(zip(self.layout.columns, values)):
             try:
-                _compile_encoder(HeadShape(0, (column,)))([value])
+                _compile_encoder(HeadShape(0, (column,)))(_raise_again, sys.maxsize)([value])
             except _REFUSALS as error:
                 kind = TimeRangeError if column.kind in CALENDAR_BOUNDS or column.kind is Kind.INTERVAL else ValueRangeError
-                return kind(f"column {position + 1} cannot hold {value!r} as {_spelled(column)}: {error}")
-        return ValueRangeError("a row above 4 GiB")
+                raise kind(f"column {position + 1} cannot hold {value!r} as {_spelled(column)}: {error}") from error
+        raise ValueRangeError("a row above 4 GiB")
 
     def decoder(self, positions: Sequence[int | None]) -> Callable[[bytes], tuple[Datum, ...]]:
         """Return a function that decodes the columns at some positions of the layout, and gives NULL for None.  It raises as `decode`."""
@@ -238,23 +232,41 @@ def _array_functions(shape: HeadShape, function_for: Callable[[LayoutColumn], An
     return {f"array{at}": function_for(column.element) for at, column in enumerate(shape.columns) if column.element is not None}
 
 
-def _compile_encoder(shape: HeadShape) -> Callable[[Sequence[Datum]], bytes]:
-    """Compile `encode(values)`: one struct pack of the head, and the tail.
+def _raise_again(values: Sequence[Datum]) -> NoReturn:
+    error = sys.exception()
+    assert error is not None, "an encoder without a limit refuses only after an exception"
+    raise error
+
+
+def _compile_encoder(shape: HeadShape) -> Callable[..., Callable[[Sequence[Datum]], bytes]]:
+    """Compile `RowCodec.encoder`: one struct pack of the head, and the tail.
 
     It has two branches: one for rows without NULL, and one with `0 if v is None else` before each expression.
     """
-    scope = {**ENCODER_SCOPE, **_array_functions(shape, array_encoder), "pack": shape.struct.pack}
-    plain, nullable = ("\n".join(_encoder_body(shape, nulls)) for nulls in (False, True))
+    scope = {**ENCODER_SCOPE, **_array_functions(shape, array_encoder), "pack": shape.struct.pack, "refusals": _REFUSALS}
+    plain, nullable = ("; ".join(_encoder_body(shape, nulls)) for nulls in (False, True))
     names = "".join(f"v{position}, " for position in range(len(shape.columns)))
     # `None not in values` would be slow, because it compares decimals.
     complete = " and ".join(f"v{position} is not None" for position in range(len(shape.columns))) or "True"
-    source = f"def encode(values):\n    ({names}) = values\n    if {complete}:\n{plain}\n{nullable}\n"
+    source = f"""
+def encoder(refuse_row, bytes_max):
+    def encode(values):
+        try:
+            ({names}) = values
+            if {complete}:
+                {plain}
+            else:
+                {nullable}
+        except refusals:
+            return refuse_row(values)
+        return value if len(value) <= bytes_max else refuse_row(values)
+    return encode
+"""
     exec(source, scope)
-    return cast(Callable[[Sequence[Datum]], bytes], scope["encode"])
+    return cast(Callable[..., Callable[[Sequence[Datum]], bytes]], scope["encoder"])
 
 
 def _encoder_body(shape: HeadShape, nullable: bool) -> list[str]:
-    indent = "    " if nullable else "        "
     lines, fixed, ends, tail = [], list[str](), list[str](), list[str]()
     for position, column in enumerate(shape.columns):
         name = f"v{position}"
@@ -263,8 +275,8 @@ def _encoder_body(shape: HeadShape, nullable: bool) -> list[str]:
             fixed += [f"{zero} if {name} is None else {term}" if nullable else term for term in fixed_terms(column, name)]
             continue
         term = f"array{position}({name})" if column.element is not None else tail_term(column, name)
-        lines.append(f'{indent}t{position} = b"" if {name} is None else {term}' if nullable else f"{indent}t{position} = {term}")
-        lines.append(f"{indent}e{position} = {ends[-1] + ' + ' if ends else ''}len(t{position})")
+        lines.append(f't{position} = b"" if {name} is None else {term}' if nullable else f"t{position} = {term}")
+        lines.append(f"e{position} = {ends[-1] + ' + ' if ends else ''}len(t{position})")
         ends.append(f"e{position}")
         tail.append(f"t{position}")
     if nullable:
@@ -273,7 +285,7 @@ def _encoder_body(shape: HeadShape, nullable: bool) -> list[str]:
     else:
         nulls = repr(bytes(shape.bitmap_bytes))
     head = f"pack({', '.join([str(shape.layout_id), nulls, *fixed, *ends])})"
-    return [*lines, f"{indent}return {' + '.join([head, *tail])}"]
+    return [*lines, f"value = {' + '.join([head, *tail])}"]
 
 
 # ---- Compiled decoders ------------------------------------------------------------------------------------------------------------
