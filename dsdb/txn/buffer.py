@@ -18,7 +18,7 @@ Sans-I/O.
 """
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Sequence
+from collections.abc import Container, Iterable, Sequence
 from operator import itemgetter
 
 import msgspec
@@ -107,27 +107,29 @@ class WriteBuffer(msgspec.Struct, eq=False):
         """Return all writes, in the order in which their keys were first written."""
         return tuple(self.by_key.values())
 
-    def put(self, key: bytes, value: bytes | None, *, must_be_absent: bool = False) -> None:
-        """Buffer a write; value None deletes.  Raises ProgramLimitError.
+    def put(self, writes: Iterable[tuple[bytes, bytes | None]], new: Container[bytes], keys_max: int, bytes_max: int) -> bool:
+        """Buffer writes until the buffer has some size, and return whether it has that.  Value None deletes.  Raises ProgramLimitError.
 
-        A key that is already in the buffer keeps its own `must_be_absent`.
+        new: the keys that must be absent.  A key that is already in the buffer keeps its own `must_be_absent`.
         """
-        previous = self.by_key.get(key)
-        size = _size(key, value)
-        if self.size_bytes + size > BUFFER_BYTES_MAX:
-            raise ProgramLimitError(
-                f"a row, or one batch of writes, is larger than {BUFFER_BYTES_MAX // 2**20} MiB",
-                hint="Write smaller rows, or fewer of them at a time.",
-            )
-        if previous is not None:
-            must_be_absent = previous.must_be_absent
-        elif self._sorted is not None:
-            insort(self._sorted, key)
-        for mark in self.marks:
-            mark.before.setdefault(key, previous)
-        self._journal.append((key, previous, self._sequence))
-        self.by_key[key] = Write(key, value, must_be_absent)
-        self.size_bytes += size
+        by_key, journal, sequence = self.by_key, self._journal, self._sequence
+        for key, value in writes:
+            previous, size = by_key.get(key), self.size_bytes + len(key) + len(value or b"")
+            if size > BUFFER_BYTES_MAX:
+                raise ProgramLimitError(
+                    f"a row, or one batch of writes, is larger than {BUFFER_BYTES_MAX // 2**20} MiB",
+                    hint="Write smaller rows, or fewer of them at a time.",
+                )
+            if previous is None and self._sorted is not None:
+                insort(self._sorted, key)
+            for mark in self.marks:
+                mark.before.setdefault(key, previous)
+            journal.append((key, previous, sequence))
+            by_key[key] = Write(key, value, key in new if previous is None else previous.must_be_absent)
+            self.size_bytes = size
+            if size >= bytes_max or len(by_key) >= keys_max:
+                return True
+        return False
 
     def overlay(self, spans: Sequence[Span], mark: Mark | None = None) -> Overlay:
         """Return a copy of the writes in disjoint, ascending spans, now or at a mark."""
@@ -169,7 +171,7 @@ class WriteBuffer(msgspec.Struct, eq=False):
         """Discard the writes after a savepoint."""
         while self._journal and self._journal[-1][2] > savepoint:
             key, replaced, _ = self._journal.pop()
-            self.size_bytes -= _size(key, self.by_key[key].value)
+            self.size_bytes -= len(key) + len(self.by_key[key].value or b"")
             if replaced is None:
                 del self.by_key[key]
                 self._sorted = None
@@ -212,7 +214,3 @@ class WriteBuffer(msgspec.Struct, eq=False):
         self._sorted = None
         self.size_bytes = 0
         return self.savepoint()
-
-
-def _size(key: bytes, value: bytes | None) -> int:
-    return len(key) + len(value or b"")

@@ -6,7 +6,7 @@ Invariants:
 Not here: all that needs a timestamp: reads, the flush and the commit (`transaction`).
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 
 import msgspec
 
@@ -26,15 +26,14 @@ from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
 from dsdb.txn.notifications.sending import NotificationSender
-from dsdb.txn.port_errors import (
-    below_threshold_error,
-    port_error,
-)
+from dsdb.txn.port_errors import below_threshold_error, port_error
 from dsdb.txn.sampling import TxnSample
 from dsdb.txn.sender import BUDGET_S, Sender
 
 WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
+STEP_KEYS = 512
+"""Keys that one call of `write` adds at most, in about a millisecond."""
 
 
 class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,15 +100,15 @@ class TxnWrites(msgspec.Struct, eq=False):
 
     def put(self, key: bytes, value: bytes) -> None:
         """Buffer a write."""
-        self._write(key, value)
+        self.write(((key, value),))
 
     def insert(self, key: bytes, value: bytes) -> None:
         """Buffer a write of a key that must not exist."""
-        self._write(key, value, must_be_absent=True)
+        self.write(((key, value),), (key,))
 
     def delete(self, key: bytes) -> None:
         """Buffer a deletion."""
-        self._write(key, None)
+        self.write(((key, None),))
 
     @property
     def buffered_writes(self) -> Mapping[bytes, object]:
@@ -121,10 +120,13 @@ class TxnWrites(msgspec.Struct, eq=False):
         self.channel_commands = self.channel_commands or ChannelCommands()
         self.channel_commands.add(command, self._buffer.savepoint())
 
-    def _write(self, key: bytes, value: bytes | None, *, must_be_absent: bool = False) -> None:
+    def write(self, writes: Iterable[tuple[bytes, bytes | None]], new: Container[bytes] = ()) -> bool:
+        """Buffer the next writes; see `dsdb.sql.ports.transactions.Transaction.write`."""
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot write")
-        self._buffer.put(key, value, must_be_absent=must_be_absent)
+        buffer, limits = self._buffer, self._services.limits
+        keys_max, bytes_max = len(buffer.by_key) + STEP_KEYS, buffer.size_bytes + FREE_BYTES
+        return buffer.put(writes, new, min(keys_max, limits.flush_keys), min(bytes_max, limits.flush_bytes))
 
     def savepoint(self, *, is_kept: bool = True) -> int:
         """Create a savepoint after the writes so far, and return it.

@@ -13,7 +13,7 @@ Not here: the interfaces to the cluster itself (`ports.cluster`).
 """
 
 import builtins
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from enum import IntEnum, StrEnum
 from typing import NamedTuple, Protocol, TypeAlias, TypeVar
@@ -246,6 +246,12 @@ class Transaction(Protocol):
 
     def delete(self, key: bytes) -> None:
         """Buffer a deletion."""
+
+    def write(self, writes: Iterator[tuple[bytes, bytes | None]], new: Container[bytes] = ()) -> bool:
+        """Buffer the next of many writes, at least one.  Return whether more may be left: then check `is_full`, and call it again.
+
+        Value None deletes.  new: the keys that are written as by `insert`.
+        """
 
     @property
     def buffered_writes(self) -> Mapping[bytes, object]:

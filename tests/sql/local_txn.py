@@ -339,6 +339,11 @@ class LocalTransaction:
     def insert(self, key: bytes, value: bytes) -> None:
         self._write(key, value, key not in self.writes)
 
+    def write(self, writes, new=()) -> bool:
+        for key, value in writes:
+            self._write(key, value, key in new and key not in self.writes)
+        return False
+
     def block_writer(self, layout: RowLayout) -> None:
         return None
 

@@ -93,11 +93,11 @@ def test_what_was_replaced_counts_until_it_is_rolled_back() -> None:
     value = bytes(BUFFER_BYTES_MAX // 4)
     mark = buffer.savepoint()
     for _ in range(3):
-        buffer.put(b"k", value)
+        buffer.put([(b"k", value)], (), 1, 1)
     with pytest.raises(ProgramLimitError):
-        buffer.put(b"k", value)
+        buffer.put([(b"k", value)], (), 1, 1)
     buffer.rollback_to(mark)
-    buffer.put(b"k", value)
+    buffer.put([(b"k", value)], (), 1, 1)
     assert [write.value for write in buffer.writes()] == [value]
 
 
