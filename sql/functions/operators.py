@@ -26,6 +26,7 @@ from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS, add_interval, che
 from dsdb.storage.datum import DATE_MAX, DATE_MIN, DAY_MICROSECONDS, MONTH_DAYS, TIMESTAMP_MIN, Interval
 
 DAY_SECONDS = 86_400
+_ARITHMETIC = {"+": operator.add, "-": operator.sub, "*": operator.mul}
 _BITS = {"int2": 16, "int4": 32, "int8": 64}
 _INTEGER_NAMES = {"int2": "smallint", "int4": "integer", "int8": "bigint"}
 _ENGINE_INTEGERS = {"int2": "SMALLINT", "int4": "INTEGER", "int8": "BIGINT"}
@@ -80,15 +81,22 @@ def _float_divide(left: float, right: float) -> float:
     return left / right if not math.isnan(left) else left
 
 
+def _within(symbol: str, bound: float) -> str:
+    """Return the `Overload.inline` of an operator whose results need no check below some magnitude."""
+    return f"{{result}} if -{bound} < ({{result}} := {{0}} {symbol} {{1}}) < {bound} else {{call}}"
+
+
 def _define_integers() -> None:
     for code in _BITS:
         pair = f"({code}, {code}) -> {code}"
-        define(f"+{pair}", engine="({0} + {1})", evaluate=checked_integer(code, operator.add))
-        define(f"-{pair}", engine="({0} - {1})", evaluate=checked_integer(code, operator.sub))
-        define(f"*{pair}", engine="({0} * {1})", evaluate=checked_integer(code, operator.mul))
-        define(f"/{pair}", engine="({0} // {1})", evaluate=checked_integer(code, _divide))
+        for symbol, operation in _ARITHMETIC.items():
+            inline = _within(symbol, 1 << (_BITS[code] - 1))
+            define(f"{symbol}{pair}", engine=f"({{0}} {symbol} {{1}})", evaluate=checked_integer(code, operation), inline=inline)
+        define(
+            f"/{pair}", engine="({0} // {1})", evaluate=checked_integer(code, _divide), inline="{0} // {1} if {0} >= 0 < {1} else {call}"
+        )
         for name in ("%", "mod"):
-            define(f"{name}{pair}", engine="({0} % {1})", evaluate=integer_remainder)
+            define(f"{name}{pair}", engine="({0} % {1})", evaluate=integer_remainder, inline="{0} % {1} if {0} >= 0 < {1} else {call}")
         define(f"&{pair}", engine="({0} & {1})", evaluate=operator.and_)
         define(f"|{pair}", engine="({0} | {1})", evaluate=operator.or_)
         define(f"#{pair}", engine="xor({0}, {1})", evaluate=operator.xor)
@@ -179,9 +187,9 @@ def _define_floats() -> None:
     pairs = (("float4", "float4", "float4"), ("float4", "float8", "float8"), ("float8", "float4", "float8"), ("float8", "float8", "float8"))
     for left, right, result in pairs:
         signature, single = f"({left}, {right}) -> {result}", result == "float4"
-        define(f"+{signature}", engine="({0} + {1})", evaluate=checked_float(operator.add, single=single))
-        define(f"-{signature}", engine="({0} - {1})", evaluate=checked_float(operator.sub, single=single))
-        define(f"*{signature}", engine="({0} * {1})", evaluate=checked_float(operator.mul, single=single))
+        for symbol, operation in _ARITHMETIC.items():
+            evaluate, inline = checked_float(operation, single=single), None if single else _within(symbol, 1e308)
+            define(f"{symbol}{signature}", engine=f"({{0}} {symbol} {{1}})", evaluate=evaluate, inline=inline)
         define(f"/{signature}", engine="({0} / {1})", evaluate=checked_float(_float_divide, single=single))
     for code in ("float4", "float8"):
         define(f"neg({code}) -> {code}", engine="(-{0})", evaluate=operator.neg)

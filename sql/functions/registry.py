@@ -90,6 +90,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     variadic: bool = False
     engine: str | EngineRule | None = None
     evaluate: Callable[..., Any] | None = None
+    inline: str | None = None
+    """A Python expression for the common case, as a format string.  {call} calls `evaluate`, and {result} is a variable to assign."""
     typed: bool = False
     strict: bool = True
     never_null: bool = False

@@ -4,7 +4,7 @@ from dsdb.sql.bind.writes.target_table import SHOWN_CHARS_MAX, CompiledExpressio
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import CheckViolationError, concerning
-from dsdb.sql.ir.evaluators import row_maker
+from dsdb.sql.ir.evaluate import row_maker
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.table.partitions.tree import PartitionTree, partition_tree, path_to
 from dsdb.sql.table.references import references_of

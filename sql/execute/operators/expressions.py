@@ -9,8 +9,10 @@ Invariants:
 
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from typing import Any, TypeAlias, assert_never, cast
+from collections import Counter
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence, Set
+from functools import partial
+from typing import Any, Self, TypeAlias, assert_never
 
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.queries.whole_query import WholeQuery
@@ -20,16 +22,16 @@ from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_te
 from dsdb.sql.execute.operators.reductions import Reducer
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions.arrays.building import accumulated
-from dsdb.sql.ir.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
-from dsdb.sql.ir.properties import is_effect
+from dsdb.sql.ir.evaluate import Evaluator, ScalarWriter, compile_scalar, is_evaluable, pair_key
+from dsdb.sql.ir.properties import is_awaited, is_effect
 from dsdb.sql.ir.relational import SubQueryKind, own_nodes
-from dsdb.sql.ir.rewriting import nodes_in, rewritten, with_draws_as_columns
-from dsdb.sql.ir.scalars import And, Call, Case, Coalesce, Comparator, Or, Scalar, column, comparator_of, flattened
+from dsdb.sql.ir.rewriting import nodes_in
+from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Or, Scalar, column, comparator_of
 from dsdb.sql.plan.operators import Operator, PlannedQuery, Subplan, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
-from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.resources.worker_thread import is_statement_heavy
-from dsdb.sql.table.table_rows import Row, picker
+from dsdb.sql.table.table_rows import Row
+from dsdb.storage.python_source import Source, tuple_of
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 """Returns the value of a scalar for a row."""
@@ -66,107 +68,120 @@ def compile_single_value(query: WholeQuery) -> Compiled | None:
 
 def compile_awaited(node: Scalar, columns: Sequence[str], compile_: Compile) -> Awaited:
     """Compile a planned scalar over rows with some columns."""
-    if is_immediate(node):
-        return _immediate(node, columns)
-    rest, draws = with_draws_as_columns(node)
-    if draws:
-        return _after(rest, columns, {name: compile_awaited(draw, columns, compile_) for name, draw in draws.items()}, compile_)
-    origins = [each.origin for each in own_nodes(node) if isinstance(each, Call | PlannedQuery) and each.origin is not None]
-    if _RESULTS not in columns and len(set(origins)) < len(origins):
-        with_results = compile_awaited(node, (*columns, _RESULTS), compile_)
-        return lambda row, run: with_results((*row, cast(Any, {})), run)
-
-    def part(operand: Scalar) -> Awaited:
-        return compile_awaited(operand, columns, compile_)
-
-    if isinstance(node, PlannedQuery):
-        return _subplan(node.subplan, list(map(part, node.operands)), positions_of(columns), compile_, node.origin)
-    if isinstance(node, Call) and node.vector_function is not None:
-        return _vector_call(node.vector_function, list(map(part, node.operands)))
-    if isinstance(node, Call) and node.overload.has_effect:
-        return _call(node, list(map(part, node.operands)), positions_of(columns).get(_RESULTS), compile_)
-    if isinstance(node, And | Or):
-        return _connector(list(map(part, flattened(node, type(node)))), decisive=isinstance(node, Or))
-    if isinstance(node, Case) and (number_of := compile_branch_number(node, positions_of(columns))) is not None:
-        values = list(map(part, node.results))
-        return lambda row, run: values[number_of(row, run.values)](row, run)
-    if isinstance(node, Case):
-        return _case([(part(when), part(value)) for when, value in node.branches], part(node.default))
-    if isinstance(node, Coalesce):
-        return _coalesce(list(map(part, node.operands)))
-    return _after_operands(node, columns, compile_)
-
-
-def _immediate(node: Scalar, columns: Sequence[str]) -> Awaited:
-    """Compile a scalar that waits only for a thread, if its values are long."""
-    positions = positions_of(columns)
-    evaluate, is_long = compile_scalar(node, positions), long_values_test([node], positions)
-
-    async def immediate(row: Row, run: Run) -> Any:
-        if is_long is not None and is_long((row,), run.values):
-            return (await evaluate_long(lambda _, values: [(evaluate(row, values),)], (row,), run))[0][0]
-        return evaluate(row, run.values)
-
-    return immediate
-
-
-def _after(node: Scalar, columns: Sequence[str], values: Mapping[str, Awaited], compile_: Compile) -> Awaited:
-    """Compile a scalar that reads some values as further columns of the row."""
-    rest = compile_awaited(node, (*columns, *values), compile_)
-
-    async def evaluate(row: Row, run: Run) -> Any:
-        return await rest((*row, *[await value(row, run) for value in values.values()]), run)
-
+    source = Source("evaluate", "row, run", is_async=True)
+    source.line(f"return {AwaitingWriter(source, compile_, [('row', positions_of(columns))]).value(node)}")
+    evaluate: Awaited = source.function()
     return evaluate
 
 
-def _after_operands(node: Scalar, columns: Sequence[str], compile_: Compile) -> Awaited:
-    """Compile a node that needs all its operands.  The awaited ones become further columns of the row."""
-    operands: dict[str, Awaited] = {}
+class AwaitingWriter(ScalarWriter):
+    """Writes planned scalars into an asynchronous function.  run: its variable with the `Run`, which has the parameters."""
 
-    def replace(operand: Scalar) -> Scalar | None:
-        if operand is node or is_immediate(operand):
-            return None if operand is node else operand
-        name = f"operand {len(operands)}"
-        operands[name] = compile_awaited(operand, columns, compile_)
-        return column(name, operand.type, nullable=True)
+    __slots__ = ("_compile", "_copied", "run")
 
-    return _after(rewritten(node, replace), columns, operands, compile_)
+    def __init__(self, source: Source, compile_: Compile, rows: Sequence[tuple[str, Mapping[str, int]]] = (), run: str = "run") -> None:
+        super().__init__(source, rows, f"{run}.values")
+        self._compile, self.run = compile_, run
+        self._copied: Set[object] = frozenset()
+        """The origins of the calls and sub-queries of which the present scalar has several copies."""
+
+    def value(self, node: Scalar) -> str:
+        """Write a scalar, and return the term of its value."""
+        origins = [each.origin for each in own_nodes(node) if isinstance(each, Call | PlannedQuery) and each.origin is not None]
+        if len(set(origins)) == len(origins):
+            return self.write(node)
+        self._copied, self.columns[_RESULTS] = {each for each, count in Counter(origins).items() if count > 1}, self.source.assign("{}")
+        term = super().value(node)
+        del self.columns[_RESULTS]
+        self._copied = frozenset()
+        return term
+
+    def _inner(self, inputs: str) -> Self:
+        inner = type(self)(Source("part", f"run, {inputs}", is_async=True), self._compile)
+        inner._copied = self._copied
+        return inner
+
+    def _call_of(self, function: str) -> str:
+        return f"await {function}({self.run}, {', '.join(self._inputs())})"
+
+    def _operation(self, node: Scalar) -> str:
+        if is_immediate(node):
+            return self._immediate(node)
+        if isinstance(node, PlannedQuery):
+            compared = list(map(self.write, node.operands))
+            result = self._once(node.origin, partial(self._subplan, node.subplan))
+            return self.source.assign(f"{result}({compared[0]})") if compared else result
+        if isinstance(node, Call) and is_awaited(node):
+            return self._once(node.origin, partial(self._awaited_call, node))
+        if isinstance(node, And | Or | Case | Coalesce):
+            return super()._operation(node)
+        # The node needs all its operands.  The awaited ones come first, and become columns.
+        places = [at for at, operand in enumerate(node.operands) if not is_immediate(operand)]
+        row, operands = self.source.assign(self._tuple([node.operands[at] for at in places], type(self).write)), list(node.operands)
+        for at in places:
+            operands[at] = column(f"operand {at}", operands[at].type, nullable=True)
+        self.rows.append((row, positions_of([f"operand {at}" for at in places])))
+        term = self._immediate(node.with_operands(operands))
+        self.rows.pop()
+        return term
+
+    def _immediate(self, node: Scalar) -> str:
+        """Write a scalar that waits only for a thread, if its values are long."""
+        source = self.source
+        names = list(dict.fromkeys([each.name for each in own_nodes(node) if isinstance(each, ColumnRef | CellValue)]))
+        if (is_long := long_values_test([node], positions_of(names))) is None:
+            plain = ScalarWriter(source, self.rows, self.parameters)
+            plain.columns = self.columns
+            return plain.write(node)
+        row, evaluate = (
+            source.assign(tuple_of(list(map(self.column, names)))),
+            source.bind(compile_scalar(node, positions_of(names)), "part"),
+        )
+        in_thread = f"await {source.bind(_in_thread, 'in_thread')}({evaluate}, {row}, {self.run})"
+        return source.assign(
+            f"{in_thread} if {source.bind(is_long, 'is_long')}(({row},), {self.parameters}) else {evaluate}({row}, {self.parameters})"
+        )
+
+    def _once(self, origin: object, write: Callable[[], str]) -> str:
+        """Write a call or a sub-query, which runs only if none of its copies has."""
+        if origin not in self._copied:
+            return self.source.assign(write())
+        results, key = self.columns[_RESULTS], self.source.bind(origin, "origin")
+        with self.source.block(f"if {key} not in {results}"):
+            self.source.line(f"{results}[{key}] = {write()}")
+        return f"{results}[{key}]"
+
+    def _subplan(self, subplan: Subplan) -> str:
+        arguments = tuple_of(list(map(self.column, subplan.arguments.columns)))
+        return f"await {self.source.bind(_compile_subplan(subplan, self._compile), 'subquery')}({arguments}, {self.run})"
+
+    def _awaited_call(self, node: Call) -> str:
+        bind, run, values = self.source.bind, self.run, self.source.assign(self._tuple(node.operands, type(self).write), "arguments")
+        if node.vector_function is not None:
+            return f"(await {bind(call_in_step, 'call')}({bind(node.vector_function, 'function')}, {run}, [{values}]))[0]"
+        if node.routine is not None:
+            return f"await {bind(_routine_result, 'call')}({bind(node, 'routine')}, {values}, {run})"
+        if (reducer := reducer_of(node, self._compile)) is not None:
+            return f"await {bind(reducer.of_array, 'reduce')}({values}, {run})"
+        call = f"await {run}.execution.services.effects[{bind(node.name, 'name')}]({run}.execution, *{values})"
+        return f"None if None in {values} else {call}" if node.overload.strict else call
 
 
-def _call(node: Call, operands: Sequence[Awaited], results_at: int | None, compile_: Compile) -> Awaited:
-    overload, origin = node.overload, node.origin
-    routine, reducer = node.routine, reducer_of(node, compile_)
-    effect = overload.name if routine is None and reducer is None else None
+async def _in_thread(evaluate: Evaluator, row: Row, run: Run) -> Any:
+    return (await evaluate_long(lambda _, values: [(evaluate(row, values),)], (row,), run))[0][0]
 
-    async def evaluate(row: Row, run: Run) -> Any:
-        results: Any = {} if results_at is None else row[results_at]
-        if origin not in results:
-            values = [await operand(row, run) for operand in operands]
-            if routine is not None:
-                results[origin] = await await_routine(node, values, run)
-                note_long_values([(results[origin],)], run)
-            elif reducer is not None:
-                results[origin] = await reducer.of_array(values, run)
-            elif effect is not None:
-                function = run.execution.services.effects[effect]
-                results[origin] = None if overload.strict and None in values else await function(run.execution, *values)
-        return results[origin]
 
-    return evaluate
+async def _routine_result(call: Call, arguments: Sequence[Any], run: Run) -> Any:
+    result = await await_routine(call, arguments, run)
+    if isinstance(result, str | bytes | tuple):
+        note_long_values([(result,)], run)
+    return result
 
 
 def reducer_of(node: Call, compile_: Compile) -> Reducer | None:
     """Compile the reduction of a call; None if it has none."""
     reduction = node.reduction
     return None if reduction is None else Reducer(reduction, lambda scalar, columns: compile_awaited(scalar, columns, compile_))
-
-
-def _vector_call(function: VectorFunction, operands: Sequence[Awaited]) -> Awaited:
-    async def evaluate(row: Row, run: Run) -> Any:
-        return (await call_in_step(function, run, [tuple([await operand(row, run) for operand in operands])]))[0]
-
-    return evaluate
 
 
 async def await_routine(call: Call, arguments: Sequence[Any], run: Run) -> Any:
@@ -178,51 +193,17 @@ async def await_routine(call: Call, arguments: Sequence[Any], run: Run) -> Any:
     return await execution.services.call_routine(execution, call.routine, arguments)
 
 
-def _connector(operands: Sequence[Awaited], *, decisive: bool) -> Awaited:
-    async def evaluate(row: Row, run: Run) -> bool | None:
-        result: bool | None = not decisive
-        for operand in operands:
-            value = await operand(row, run)
-            if value is decisive:
-                return bool(value)
-            if value is None:
-                result = None
-        return result
-
-    return evaluate
-
-
-def _case(branches: Sequence[tuple[Awaited, Awaited]], default: Awaited) -> Awaited:
-    async def evaluate(row: Row, run: Run) -> Any:
-        for condition, value in branches:
-            if await condition(row, run):
-                return await value(row, run)
-        return await default(row, run)
-
-    return evaluate
-
-
-def _coalesce(operands: Sequence[Awaited]) -> Awaited:
-    async def evaluate(row: Row, run: Run) -> Any:
-        for operand in operands:
-            if (value := await operand(row, run)) is not None:
-                return value
-        return None
-
-    return evaluate
-
-
-def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[str, int], compile_: Compile, origin: object) -> Awaited:
+def _compile_subplan(subplan: Subplan, compile_: Compile) -> Awaited:
+    """Compile the function from the arguments of a sub-query to its value; for ANY and ALL, to a function that tests a value."""
     produce, wanted = compile_(subplan.plan), _ROWS_NEEDED.get(subplan.kind, ALL)
     names, after = subplan.arguments
-    arguments, result_of = picker([positions[name] for name in names]), _result_of(subplan)
+    result_of = _result_of(subplan)
 
     async def computed(run: Run) -> Any:
         return result_of(await collect(produce, run, wanted))
 
-    async def result(row: Row, run: Run) -> Any:
+    async def result(given: Row, run: Run) -> Any:
         if names:
-            given = arguments(row)
             known = run.shared.setdefault(subplan, {}) if subplan.is_memoised and _PLAIN.issuperset(map(type, given)) else None
             if known is not None and given in known:
                 return known[given]
@@ -237,19 +218,7 @@ def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[s
             await fill_once(cache, result, run, lambda: computed(run))
         return cache[result]
 
-    async def shared_by_copies(row: Row, run: Run) -> Any:
-        results: Any = row[positions[_RESULTS]]
-        if origin not in results:
-            results[origin] = await result(row, run)
-        return results[origin]
-
-    once = shared_by_copies if origin is not None and _RESULTS in positions else result
-
-    async def compared(row: Row, run: Run) -> Any:
-        value = await operands[0](row, run)
-        return (await once(row, run))(value)
-
-    return compared if operands else once
+    return result
 
 
 def _result_of(subplan: Subplan) -> Callable[[Sequence[Row]], Any]:

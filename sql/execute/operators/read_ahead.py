@@ -15,7 +15,8 @@ from typing import NamedTuple, TypeAlias
 import msgspec
 
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
-from dsdb.sql.ir.evaluators import Evaluator, is_leaf, parameter_position
+from dsdb.sql.ir.evaluate import Evaluator, leaf_of
+from dsdb.sql.ir.scalars import Parameter
 from dsdb.sql.plan.operators import Arguments, HashJoin, NestedLoop, Operator, Scan
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.storage.datum import Datum
@@ -124,11 +125,11 @@ class _LookupPlan:
 
     def _source_of(self, value: Evaluator, arguments: Arguments | None) -> _Source | None:
         """Return where a value in the key of a join's inner scan comes from; None if it is computed, or no step reads it."""
-        position = parameter_position(value)
-        if arguments is None or position is None or position < arguments.after:
-            return value if is_leaf(value) else None
-        names, after = arguments
-        return self._columns.get(names[position - after]) if position - after < len(names) else None
+        leaf = leaf_of(value)
+        if arguments is None or not isinstance(leaf, Parameter) or leaf.number <= arguments.after:
+            return None if leaf is None else value
+        place = leaf.number - 1 - arguments.after
+        return self._columns.get(arguments.columns[place]) if place < len(arguments.columns) else None
 
 
 def _is_short(scan: Scan) -> bool:

@@ -35,7 +35,7 @@ from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, Rows, Scalars, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.sql.ir.evaluators import column, row_maker
+from dsdb.sql.ir.evaluate import row_maker
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -156,7 +156,7 @@ class _Assign(ColumnStep):
         self._pick = picker([width + numbers[at] if at in numbers else at for at in range(width)])
         """Returns the new row, given the old one followed by the assigned values."""
         if values.functions:
-            self.compute = row_maker([values.functions[numbers[at]] if at in numbers else column(at) for at in range(width)])
+            self.compute = row_maker([values.functions[numbers[at]] if at in numbers else at for at in range(width)])
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         if self.compute is not None:
@@ -228,7 +228,7 @@ class _Generate(_OfRules):
     def __init__(self, rules: RowConstraints, target: WriteTarget) -> None:
         generators = rules.generators
         super().__init__(rules, generators.values(), target)
-        self.compute = row_maker([generators[at].compiled if at in generators else column(at) for at in range(len(target.columns))])
+        self.compute = row_maker([generators[at].compiled if at in generators else at for at in range(len(target.columns))])
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         values = dict(zip(self._rules.generators, await self._values.of(rows, writing.run)))

@@ -27,7 +27,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.ir.evaluators import row_maker
+from dsdb.sql.ir.evaluate import row_maker
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Comparator, Comparison, InList, Or, Scalar, comparison, conjuncts_of, disjuncts_of
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, Value, constraint_of, fixed_value, values_for
