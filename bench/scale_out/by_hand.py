@@ -26,15 +26,19 @@ def without_moves() -> Any:
 
 async def lay_out(parts: NodeParts, nodes: int, tenants: int) -> list[bytes]:
     """Split the tables, move each range to its node and the next two, and return their first keys.  Raises trio.TooSlowError."""
-    shares = _shares(parts, nodes, tenants)
+    shares = shares_of(parts, nodes, tenants)
     await parts.cluster.split(sorted(shares))
     for key, share in shares.items():
-        stores = [StoreId((share + step) % nodes + 1) for step in range(min(nodes, 3))]
-        with trio.fail_after(PATIENCE_S):
-            await _move(parts, key, stores)
-            while await _leaseholder(parts, key) != stores[0]:
-                await _move(parts, key, stores)
+        await place(parts, key, [StoreId((share + step) % nodes + 1) for step in range(min(nodes, 3))])
     return sorted(shares)
+
+
+async def place(parts: NodeParts, key: bytes, stores: list[StoreId]) -> None:
+    """Move a range to some stores, and wait until the first one serves it.  Raises trio.TooSlowError."""
+    with trio.fail_after(PATIENCE_S):
+        await _move(parts, key, stores)
+        while await _leaseholder(parts, key) != stores[0]:
+            await _move(parts, key, stores)
 
 
 async def _leaseholder(parts: NodeParts, key: bytes) -> StoreId | None:
@@ -43,7 +47,7 @@ async def _leaseholder(parts: NodeParts, key: bytes) -> StoreId | None:
     return (await parts.router.lookup(key)).leaseholder
 
 
-def _shares(parts: NodeParts, nodes: int, tenants: int) -> dict[bytes, int]:
+def shares_of(parts: NodeParts, nodes: int, tenants: int) -> dict[bytes, int]:
     """Return the first key of each range, with the number of its share."""
     catalog = parts.leases.newest
     assert catalog is not None

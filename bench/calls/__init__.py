@@ -1,0 +1,1 @@
+"""`python -m bench.calls`: the Python calls of standard statements, as counts and as trees.  `tests/bench/test_calls.py` has budgets."""

@@ -1,0 +1,130 @@
+"""Runs cases on a lone node, or on a cluster with a node for each role, and counts their calls.
+
+A count covers all that the nodes do from a statement's first byte until they are idle again, also after the answer.  It leaves out the
+work that timers start, such as heartbeats and delayed clean-ups.
+"""
+
+import contextlib
+import itertools
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import psycopg
+
+import dsdb
+from bench.calls.cases import CASES, RUNS, STEP, Case
+from bench.calls.lockstep import Lockstep, Member
+from bench.calls.tracing import Call, Record, Tracer
+from bench.scale_out import by_hand
+from bench.scale_out.load import POSTGRES_MODE, Rows, Statement, Transaction, with_literals
+from dsdb.kv.ids import StoreId
+
+NODE = "node"
+GATEWAY, LEASEHOLDER, FOLLOWERS, ORACLE = ROLES = ("gateway", "leaseholder", "followers", "oracle")
+COUNTED_RUNS = 3
+"""The last runs of a case.  The least count is taken, since a thread or a periodic step may add calls to one of them."""
+
+
+class Cost(NamedTuple):
+    """The calls and the bytecodes of a case by role, and the calls of one run."""
+
+    counts: dict[str, float]
+    bytecodes: dict[str, float]
+    calls: list[Call]
+
+
+def count(names: Sequence[str], tracer: Tracer, *, is_remote: bool) -> Iterator[tuple[str, Cost]]:
+    """Yield the costs of some cases, in the order of CASES."""
+    with contextlib.ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-calls-")))
+        stack.enter_context(by_hand.without_moves())
+        lockstep = stack.enter_context(contextlib.closing(Lockstep(directory, stack.enter_context(tracer))))
+        first = lockstep.start_node(ORACLE if is_remote else NODE)
+        _execute(first, [f"ALTER DATABASE defaultdb {POSTGRES_MODE}", by_hand.NO_SPLITS, "CREATE TABLE first (id int PRIMARY KEY)"])
+        gateway = _spread_roles(lockstep, first) if is_remote else first
+        for tables, group in itertools.groupby((name for name in CASES if name in names), lambda name: CASES[name].tables):
+            _execute(gateway, [*tables.set_up, "ANALYZE"])
+            lockstep.wait_idle(tables.rest_s)
+            with lockstep.standing_still():
+                for name in group:
+                    with _connect(gateway, CASES[name].client) as send:
+                        cost = _count_case(lockstep, CASES[name], send)
+                    yield name, cost
+
+
+def _spread_roles(lockstep: Lockstep, oracle: Member) -> Member:
+    """Move the range of all tables to three new nodes, and return one more node, which has no replica."""
+    *holders, gateway = [lockstep.start_node(role) for role in (LEASEHOLDER, FOLLOWERS, FOLLOWERS, GATEWAY)]
+    parts = oracle.node.parts
+    assert parts is not None
+    [key] = by_hand.shares_of(parts, 1, 0)
+    oracle.call(lambda: parts.cluster.split([key]))
+    oracle.call(lambda: by_hand.place(parts, key, [StoreId(holder.node.node_id) for holder in holders]))
+    return gateway
+
+
+def _url_of(member: Member) -> str:
+    return f"postgresql://root@{member.node.address}/defaultdb"
+
+
+def _execute(member: Member, texts: Sequence[str]) -> None:
+    with psycopg.connect(_url_of(member), autocommit=True) as connection:
+        for text in texts:
+            connection.execute(text.encode())
+
+
+@contextlib.contextmanager
+def _connect(member: Member, client: str) -> Iterator[Callable[[Statement], Rows]]:
+    """Yield a function that runs a statement in a new session."""
+    connection: Any
+    if client == "driver":
+        connection = dsdb.connect(f"dsdb://{member.node.address}", autocommit=True)
+    else:
+        connection = psycopg.connect(_url_of(member), autocommit=True, cursor_factory=psycopg.RawCursor)
+
+    def send(statement: Statement) -> Rows:
+        text, *values = statement
+        if client == "driver":
+            cursor = connection.execute(text, values)
+        elif client == "literals" or not values:
+            cursor = connection.execute(with_literals(statement), prepare=False)
+        else:
+            cursor = connection.execute(text, [str(value) for value in values] if client == "text" else values, prepare=True)
+        assert cursor.rowcount != 0, f"{text} has found no row"
+        return [[str(value) for value in row] for row in cursor.fetchall()] if cursor.description else []
+
+    with connection:
+        yield send
+
+
+def _count_case(lockstep: Lockstep, case: Case, send: Callable[[Statement], Rows]) -> Cost:
+    def run(work: Transaction) -> None:
+        with contextlib.suppress(StopIteration):
+            statement = next(work)
+            while True:
+                rows = send(statement)
+                lockstep.wait_idle()
+                statement = work.send(rows)
+
+    def record(number: int) -> Record:
+        lockstep.tracer.begin()
+        run(case.work(number))
+        return lockstep.tracer.end()
+
+    def least(numbers: Sequence[int]) -> Record:
+        for number in numbers[:-COUNTED_RUNS]:
+            run(case.work(number))
+        return min(map(record, numbers[-COUNTED_RUNS:]), key=lambda found: len(found.calls))
+
+    if not case.is_per_row:
+        found = least(range(1, RUNS + 1))
+        return Cost(dict(found.counts), dict(found.bytecodes), found.calls)
+    fewer, more = (least([rows] * (RUNS // 2)) for rows in (STEP, 2 * STEP))
+    return Cost(_per_row(more.counts - fewer.counts), _per_row(more.bytecodes - fewer.bytecodes), more.calls)
+
+
+def _per_row(difference: Counter[str]) -> dict[str, float]:
+    return {role: number / STEP for role, number in difference.items()}
