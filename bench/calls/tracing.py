@@ -44,6 +44,7 @@ class Tracer:
         """By role: the bytecodes of the frames that were running when a turn began."""
         self.skipped: set[CodeType] = {Tracer.leave.__code__}
         self._has_depths, self._has_bytecodes = has_depths, has_bytecodes
+        self._has_ended = False
         self._role = ""
         """Of the node that ran last.  Worker threads count for it."""
 
@@ -53,6 +54,7 @@ class Tracer:
 
     def __exit__(self, *_: object) -> None:
         threading.settrace(None)
+        self._has_ended = True
 
     def enter(self, role: str) -> None:
         """Trace this thread as a node's.  The loops of trio and of the poller run already, so their bytecodes get a `Call` of no frame."""
@@ -81,6 +83,8 @@ class Tracer:
 
     def _trace(self, frame: FrameType, _event: str, _argument: object) -> Any:
         calls = self.calls
+        if self._has_ended:
+            self.leave()  # trio keeps its worker threads
         if calls is None or frame.f_code in self.skipped:
             return None
         calls.append(call := Call(self._role, frame, sum(1 for _ in _stack(frame)) if self._has_depths else 0))
