@@ -21,6 +21,8 @@ Not here: the timestamps at which a txn may write (`dsdb.store`); columnar block
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import repeat
+from operator import add
 from typing import Protocol
 
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader, WriteBatch
@@ -257,6 +259,13 @@ def put(batch: WriteBatch, key: bytes, ts: Timestamp, value: bytes | None) -> No
     """Write a version.  None deletes the key as of `ts`."""
     assert 0 <= ts < MAX_TIMESTAMP, ts
     batch.put(DELTA, key + (MAX_TIMESTAMP - ts).to_bytes(8, "big"), TOMBSTONE if value is None else VALUE + value)
+
+
+def put_many(batch: WriteBatch, keys: Sequence[bytes], ts: Timestamp, values: Sequence[bytes | None]) -> None:
+    """Write the versions of a commit."""
+    assert 0 <= ts < MAX_TIMESTAMP, ts
+    suffix = (MAX_TIMESTAMP - ts).to_bytes(8, "big")
+    batch.put_many(DELTA, list(map(add, keys, repeat(suffix))), [TOMBSTONE if value is None else VALUE + value for value in values])
 
 
 def put_intent(batch: WriteBatch, key: bytes, intent: Intent) -> None:

@@ -8,42 +8,30 @@ Invariants:
 """
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
+import msgspec
 import trio
 
 T = TypeVar("T")
 U = TypeVar("U")
 
 
-class Pending(Generic[T]):
+class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
     """A value or an error that is not known yet."""
 
-    __slots__ = ("_callback", "_error", "_task", "_value", "is_settled")
-
-    _value: T
-
-    def __init__(self) -> None:
-        self.is_settled = False
-        self._error: Exception | None = None
-        self._task: trio.lowlevel.Task | None = None
-        """The task parked in `wait`."""
-        self._callback: Callable[[Pending[T]], None] | None = None
+    is_settled: bool = False
+    _value: Any = None
+    _error: Exception | None = None
+    _task: trio.lowlevel.Task | None = None
+    """The task parked in `wait`."""
+    _callback: "Callable[[Pending[T]], None] | None" = None
 
     def settle(self, value: T) -> None:
         """Provide the value."""
-        if not self.is_settled:
-            self._value = value
-            self._notify()
-
-    def reject(self, error: Exception) -> None:
-        """Provide an error instead of a value."""
-        if not self.is_settled:
-            self._error = error
-            self._notify()
-
-    def _notify(self) -> None:
-        self.is_settled = True
+        if self.is_settled:
+            return
+        self.is_settled, self._value = True, value
         if self._task is not None:
             task, self._task = self._task, None
             trio.lowlevel.reschedule(task)
@@ -51,10 +39,17 @@ class Pending(Generic[T]):
             callback, self._callback = self._callback, None
             callback(self)
 
+    def reject(self, error: Exception) -> None:
+        """Provide an error instead of a value."""
+        if not self.is_settled:
+            self._error = error
+            self.settle(self._value)
+
     def result(self) -> T:
         """Return the value, or raise the error.  Call it once, after the result has arrived."""
         if self._error is None:
-            return self._value
+            value: T = self._value
+            return value
         try:
             raise self._error
         finally:
@@ -63,7 +58,8 @@ class Pending(Generic[T]):
 
     def peek(self) -> T | None:
         """Return the value if it has arrived, else None.  An error stays for `wait`."""
-        return self._value if self.is_settled and self._error is None else None
+        value: T | None = self._value
+        return value
 
     def when_settled(self, callback: "Callable[[Pending[T]], None]") -> None:
         """Call a function with this object once the result has arrived.  It runs in the task that settles, and must not raise."""

@@ -10,6 +10,8 @@ Invariants:
 - A commit may be sent again under the same attempt id.  It is applied once, and each copy gets the same answer (rules 8 to 11).
 """
 
+from collections.abc import Callable
+from operator import attrgetter
 from typing import TypeAlias
 
 import msgspec
@@ -19,14 +21,7 @@ from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.intent_requests import IntentReply, IntentRequest, TxnMeta
 from dsdb.kv.lock_requests import LockReply, LockRequest
-from dsdb.kv.merge_requests import (
-    MergeReply,
-    MergeRequest,
-    MergeStepReply,
-    MergeStepRequest,
-    ReadFrozenReply,
-    ReadFrozenRequest,
-)
+from dsdb.kv.merge_requests import MergeReply, MergeRequest, MergeStepReply, MergeStepRequest, ReadFrozenReply, ReadFrozenRequest
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
@@ -139,6 +134,10 @@ class Write(msgspec.Struct, frozen=True, array_like=True):
     value: bytes | None
     must_be_absent: bool = False
     """If the key has a live version, the commit fails with KeyExists."""
+
+
+key_of: Callable[[Write], bytes] = attrgetter("key")
+value_of: Callable[[Write], bytes | None] = attrgetter("value")
 
 
 class CommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

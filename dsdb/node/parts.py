@@ -171,7 +171,7 @@ class NodeParts:
         for desc in self.store.descriptors():
             self.router.cache.update(desc)
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
-        self._timestamps.source = self.oracle
+        self._timestamps.use(self.oracle)
         self.txn_counters = TxnCounters()
         self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers)
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)

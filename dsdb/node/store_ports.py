@@ -10,8 +10,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 import msgspec
 
 from dsdb.env import Clock
-from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.ids import NodeId, RangeId, StoreId
+from dsdb.kv.ids import NodeId, StoreId
 from dsdb.kv.requests import RaiseMarkReply, RaiseMarkRequest
 from dsdb.oracle import OracleClient
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
@@ -33,30 +32,18 @@ RENEW_PAUSE_S = 30.0
 
 
 class DeferredTimestamps:
-    """Forwards to the oracle's client, because the store is created before the client.  Set `source` before the store runs."""
+    """Stands for the oracle's client, because the store is created before the client.  Call `use` before the store runs."""
 
-    source: OracleClient
-
-    def fresh_nowait(self) -> Timestamp | None:
-        """Return a fresh timestamp, or None if it would have to wait."""
-        return self.source.fresh_nowait()
-
-    def newest_nowait(self) -> Timestamp | None:
-        """Return the newest timestamp, or None if it would have to wait."""
-        return self.source.newest_nowait()
+    def use(self, source: OracleClient) -> None:
+        """Take timestamps from a client."""
+        self._source = source
+        self.fresh, self.fresh_nowait, self.newest_nowait = source.fresh, source.fresh_nowait, source.newest_nowait
+        self.observe = source.observe
 
     @property
     def latest(self) -> Timestamp:
         """Return the highest timestamp that this node has seen."""
-        return self.source.latest
-
-    def observe(self, ts: Timestamp) -> None:
-        """Record a timestamp that the oracle has issued."""
-        self.source.observe(ts)
-
-    async def fresh(self) -> Timestamp:
-        """Request a fresh timestamp."""
-        return await self.source.fresh()
+        return self._source.latest
 
 
 class SystemRange:
@@ -64,18 +51,7 @@ class SystemRange:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-
-    def lease_term(self, range_id: int) -> int | None:
-        """Return the term in which this store's lease began, None without a lease."""
-        return self._store.lease_term(RangeId(range_id))
-
-    def leaseholder_hint(self, range_id: int) -> StoreId | None:
-        """Return the store that probably serves a range."""
-        return self._store.leaseholder_hint(RangeId(range_id))
-
-    def descriptor(self, range_id: int) -> RangeDescriptor | None:
-        """Return the descriptor of a range if this store has a replica of it."""
-        return self._store.descriptor(RangeId(range_id))
+        self.lease_term, self.leaseholder_hint, self.descriptor = store.lease_term, store.leaseholder_hint, store.descriptor
 
     def oracle_mark(self) -> Timestamp:
         """Return the mark below which the issuer may issue timestamps."""

@@ -11,6 +11,7 @@ Invariants (rule 1):
 """
 
 import math
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
@@ -68,6 +69,10 @@ class OracleClient:
     def __init__(self, *, node_id: NodeId, issuer: Issuer, cache: RangeCache, peers: Peers, clock: Clock) -> None:
         self._node_id = node_id
         self._issuer = issuer
+        self.fresh_nowait: Callable[[], Timestamp | None] = issuer.issue_nowait
+        """Returns a fresh timestamp if this node is the oracle, else None."""
+        self.newest_nowait = issuer.newest_nowait
+        """Returns a timestamp at which a read sees everything acknowledged before the call, if this node is the oracle, else None."""
         self._cache = cache
         self._peers = peers
         self._clock = clock
@@ -113,20 +118,13 @@ class OracleClient:
 
     def observe_fresh(self, ts: Timestamp) -> None:
         """Record a timestamp that was issued just now."""
-        self.observe(ts)
         self._issued_at = self._clock.now()
-
-    def fresh_nowait(self) -> Timestamp | None:
-        """Return a fresh timestamp if this node is the oracle, else None."""
-        return self._issuer.issue_nowait()
+        if ts > self._latest:
+            self._latest, self._heard_at = ts, self._issued_at
 
     def recent(self) -> Timestamp | None:
         """Return an issued timestamp that is about a second old at most, without a message; None if this node knows none."""
         return self.fresh_nowait() or (self._latest if self._clock.now() - self._issued_at < RECENT_S else None)
-
-    def newest_nowait(self) -> Timestamp | None:
-        """Return a timestamp at which a read sees everything acknowledged before this call, if this node is the oracle, else None."""
-        return self._issuer.newest_nowait()
 
     @property
     def store_id(self) -> StoreId | None:

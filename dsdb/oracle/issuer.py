@@ -20,7 +20,7 @@ import trio
 from dsdb.env import Clock
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, NotLeaseholder, Unavailable
-from dsdb.kv.ids import SYSTEM_RANGE, StoreId
+from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.requests import RaiseMarkReply, RaiseMarkRequest
 from dsdb.storage.timestamp import (
     AHEAD_FACTOR,
@@ -55,13 +55,13 @@ RETRY_S = 0.05
 class SystemRange(Protocol):
     """The store's system range, as the issuer needs it."""
 
-    def lease_term(self, range_id: int) -> int | None:
+    def lease_term(self, range_id: RangeId) -> int | None:
         """Return the Raft term in which this store's lease began, None without a lease."""
 
-    def leaseholder_hint(self, range_id: int) -> StoreId | None:
+    def leaseholder_hint(self, range_id: RangeId) -> StoreId | None:
         """Return the store that probably holds the lease."""
 
-    def descriptor(self, range_id: int) -> RangeDescriptor | None:
+    def descriptor(self, range_id: RangeId) -> RangeDescriptor | None:
         """Return the range's descriptor, None without a replica here."""
 
     def oracle_mark(self) -> Timestamp:

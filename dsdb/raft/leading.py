@@ -11,6 +11,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 
 from dsdb.raft.following import Following
 from dsdb.raft.joint_consensus import apply_change
@@ -34,6 +35,8 @@ from dsdb.raft.progress import Progress
 from dsdb.raft.quorum import is_quorum, majority_value
 from dsdb.raft.ready import ReadState, Role
 from dsdb.raft.status import ProgressState
+
+_match_of = attrgetter("match")
 
 
 class Leading(Following):
@@ -80,9 +83,9 @@ class Leading(Following):
 
     def _advance_commit(self) -> None:
         """Commit the entries that a quorum has made durable, and tell the followers."""
-        index = majority_value([progress.match for progress in self._incoming])
+        index = majority_value(map(_match_of, self._incoming))
         if self._outgoing:
-            index = min(index, majority_value([progress.match for progress in self._outgoing]))
+            index = min(index, majority_value(map(_match_of, self._outgoing)))
         if index > self.log.commit and self._is_own_term(index):
             self.log.commit_to(index)
             if self._deferred_commit is None:

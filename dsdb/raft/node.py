@@ -263,8 +263,8 @@ class RaftNode(Election):
                 hard_state = self._hard_state()
             stable = (log.last_index, log.generation)
         committed = log.take_committed(self.config.apply_bytes_max) if log.applying < log.commit else ()
-        if committed and self._uncommitted_bytes:
-            self._uncommitted_bytes = max(0, self._uncommitted_bytes - sum([len(entry.data) for entry in committed]))
+        for entry in committed if self._uncommitted_bytes else ():
+            self._uncommitted_bytes = max(0, self._uncommitted_bytes - len(entry.data))
         messages, self._messages = self._messages, ()
         after_sync, self._after_sync = self._after_sync, ()
         read_states, self._read_states = self._read_states, ()

@@ -6,7 +6,7 @@ Invariants:
 """
 
 import enum
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from dsdb.raft.messages import Membership, ReplicaId
 
@@ -19,9 +19,10 @@ class Outcome(enum.Enum):
     PENDING = "pending"
 
 
-def majority_value(values: Sequence[int]) -> int:
+def majority_value(values: Iterable[int]) -> int:
     """Return the highest value that a majority reaches or exceeds.  `values` must not be empty."""
-    return sorted(values)[(len(values) - 1) // 2]
+    ascending = sorted(values)
+    return ascending[(len(ascending) - 1) // 2]
 
 
 def is_majority(voters: Sequence[ReplicaId], agrees: Callable[[ReplicaId], bool]) -> bool:

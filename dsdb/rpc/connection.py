@@ -44,11 +44,10 @@ _PING = encode_frame(FrameKind.PING, 0, 0, b"")
 class _Call(Pending[ReplyT]):
     """A call that was sent.  Cancelling the task that waits for it notifies the other node."""
 
-    __slots__ = ("call_id", "connection", "deadline", "method")
-
-    def __init__(self, connection: "Connection", call_id: int, method: Method[Any, ReplyT], deadline: float) -> None:
-        Pending.__init__(self)
-        self.connection, self.call_id, self.method, self.deadline = connection, call_id, method, deadline
+    connection: "Connection"
+    call_id: int
+    method: Method[Any, ReplyT]
+    deadline: float
 
     def _abort(self, raise_cancel: object) -> trio.lowlevel.Abort:
         self.connection.cancel(self)

@@ -29,6 +29,8 @@ from dsdb.storage.keys import Span
 
 BUFFER_BYTES_MAX = 16 * 1024 * 1024
 """Limit for keys and values, including replaced ones.  They count against `BUFFER_BYTES_MAX`.  A single row must be smaller, too."""
+sequence_of = itemgetter(2)
+"""Of an entry of the journal."""
 
 
 class Overlay(msgspec.Struct, frozen=True, array_like=True):
@@ -89,8 +91,8 @@ class WriteBuffer(msgspec.Struct, eq=False):
     """The keys in order, once they were needed."""
     size_bytes: int = 0
     """Keys and values of all writes, including replaced ones."""
-    _sequence: int = 1
-    """Sequence of the next write."""
+    sequence: int = 1
+    """Sequence of the next write.  Others only read it."""
     marks: list[Mark] = []
     """The marks of open readers."""
 
@@ -112,7 +114,7 @@ class WriteBuffer(msgspec.Struct, eq=False):
 
         new: the keys that must be absent.  A key that is already in the buffer keeps its own `must_be_absent`.
         """
-        by_key, journal, sequence = self.by_key, self._journal, self._sequence
+        by_key, journal, sequence = self.by_key, self._journal, self.sequence
         for key, value in writes:
             previous, size = by_key.get(key), self.size_bytes + len(key) + len(value or b"")
             if size > BUFFER_BYTES_MAX:
@@ -149,18 +151,12 @@ class WriteBuffer(msgspec.Struct, eq=False):
 
     def savepoint(self) -> int:
         """Create a savepoint: return the current sequence, and start the next one."""
-        self._sequence += 1
-        return self._sequence - 1
+        self.sequence += 1
+        return self.sequence - 1
 
-    @property
-    def sequence(self) -> int:
-        """The sequence of the next write."""
-        return self._sequence
-
-    def written_after(self, savepoint: int) -> list[tuple[bytes, int]]:
-        """Return the key and the sequence of each buffered write after a savepoint, oldest first."""
-        begin = bisect_right(self._journal, savepoint, key=itemgetter(2))
-        return [(key, sequence) for key, _, sequence in self._journal[begin:]]
+    def written_after(self, savepoint: int) -> list[tuple[bytes, Write | None, int]]:
+        """Return the journal of the buffered writes after a savepoint."""
+        return self._journal[bisect_right(self._journal, savepoint, key=sequence_of) :]
 
     def open_mark(self) -> Mark:
         """Add a mark after the writes so far to `marks`.  The writes before it must not be rolled back while it is there."""
@@ -180,9 +176,9 @@ class WriteBuffer(msgspec.Struct, eq=False):
 
     def layers(self, marks: Sequence[int]) -> list[Layer]:
         """Return all writes for a flush, divided at the savepoints `marks` (ascending)."""
-        first = self._journal[0][2] if self._journal else self._sequence
-        ends = [mark for mark in marks if first <= mark < self._sequence]
-        layers = [Layer(self._sequence, dict(self.by_key))]
+        first = self._journal[0][2] if self._journal else self.sequence
+        ends = [mark for mark in marks if first <= mark < self.sequence]
+        layers = [Layer(self.sequence, dict(self.by_key))]
         if not ends:
             return layers
         # Undo the journal from the end to find the writes that stood at each savepoint.
@@ -190,7 +186,7 @@ class WriteBuffer(msgspec.Struct, eq=False):
         changed: dict[bytes, Write] = {}
         layers = []
         values = dict(present)
-        end = self._sequence
+        end = self.sequence
         for key, replaced, sequence in reversed(self._journal):
             while ends and sequence <= ends[-1]:
                 if changed:

@@ -10,9 +10,9 @@ Invariants:
 - The gateway never aborts the record without recovery, because that node may already have shown the writes to others.
 """
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
 
+import msgspec
 import trio
 from msgspec.structs import replace
 
@@ -31,6 +31,7 @@ from dsdb.kv.errors import (
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import RecordReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import BumpReply, CommitPart, CommitReply, NodeCommitRequest, OutcomeReply, RefuseRequest, Reply, Write
+from dsdb.ranges import CachedRange, FirstTry
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
@@ -44,60 +45,66 @@ _OF_TRANSACTION = BelowThreshold | Conflict | DeadlinePassed | IntentInTheWay | 
 """Errors that any other way to commit would give too."""
 
 
-class NodeCommit:
+class NodeCommit(msgspec.Struct, eq=False):
     """The commit of one attempt at one node."""
 
-    __slots__ = ("_anchor", "_cleaner", "_counters", "_far", "_groups", "_home", "_parts", "_sender", "is_refused", "released")
+    _sender: Sender
+    _counters: TxnCounters
+    _cleaner: TxnCleaner
+    _groups: Groups[bytes]
+    """The written keys, whose ranges all have the same leaseholder."""
+    _anchor: bytes
+    _home: CachedRange
+    """The range of the anchor."""
+    _parts: dict[CachedRange, CommitPart] = {}
+    _far: Checks | None = None
+    """The checks that the gateway refreshes."""
+    unreleased: list[bytes] = []
+    """Locked keys, ascending, whose locks the commit itself does not release."""
+    is_recovered: bool = False
+    """The request went unanswered, so the commit may have released no lock."""
+    is_refused: bool = False
+    """The attempt has ended without effect, so the transaction needs a new one."""
 
-    def __init__(
-        self,
-        sender: Sender,
-        counters: TxnCounters,
-        cleaner: TxnCleaner,
-        writes: tuple[Write, ...],
-        groups: Groups[bytes],
-        checks: Checks,
-        locked: Sequence[bytes],
-    ) -> None:
-        """groups: the written keys, whose ranges all have the same leaseholder.  locked: as in `CommitPlan`."""
-        self._sender, self._counters, self._cleaner, self._groups = sender, counters, cleaner, groups
-        self._anchor = anchor = writes[0].key
-        self._home = home = next(entry for entry, _ in groups if anchor < entry.end_key)
-        self._far = Checks()
-        """The checks that the gateway refreshes."""
-        by_key, lookup = {write.key: write for write in writes}, sender.router.cache.lookup
-        parts = {home: CommitPart(home.desc.range_id)}
+    def divide(self, writes: Mapping[bytes, Write], checks: Checks, locked: Sequence[bytes]) -> None:
+        """Divide writes and checks among the ranges of the node, and the gateway.  locked: as in `CommitPlan`."""
+        parts, router, unchanged = self._parts, self._sender.router, checks.keys
+        parts[self._home] = CommitPart(self._home.desc.range_id)
+        present = dict(checks.needed_present()) if checks.present else {}
+        groups: Sequence[tuple[CachedRange | None, Sequence[bytes]]] = self._groups
+        if others := sorted((unchanged.keys() | present.keys()).difference(writes)):
+            groups = [*groups, *(router.cached_groups(others) or [(None, others)])]
         for entry, keys in groups:
-            parts[entry] = CommitPart(entry.desc.range_id, [by_key[key] for key in keys])
-
-        def part_of(start: bytes, end: bytes) -> CommitPart | None:
-            entry = lookup(start)
-            if entry is None or entry.leaseholder != home.leaseholder or end > entry.end_key:
-                return None
-            return parts.get(entry) or parts.setdefault(entry, CommitPart(entry.desc.range_id))
-
-        for key, check in checks.keys.items():
-            if part := part_of(key, key):
-                part.unchanged.append((key, check.low))
-            else:
-                self._far.keys[key] = check
-        for key, check in checks.needed_present():
-            if part := part_of(key, key):
-                part.present.append((key, check.low))
-            else:
-                self._far.present[key] = check
+            if (part := self._part_at(entry)) is None:
+                self._far = far = self._far or Checks()
+                far.keys |= {key: unchanged[key] for key in keys if key in unchanged}
+                far.present |= {key: present[key] for key in keys if key in present}
+                continue
+            for key in keys:
+                if key in writes:
+                    part.writes.append(writes[key])
+                if key in unchanged:
+                    part.unchanged.append((key, unchanged[key].low))
+                if key in present:
+                    part.present.append((key, present[key].low))
         for span, check in checks.spans.items():
-            if part := part_of(*span):
+            entry = router.cache.lookup(span.start)
+            if entry is not None and span.end <= entry.end_key and (part := self._part_at(entry)) is not None:
                 part.spans.append((span, check.low))
             else:
-                self._far.spans[span] = check
-        for entry in parts if locked else ():
-            parts[entry] = replace(parts[entry], last_locked=max(entry.keys_among(locked), default=b""))
-        self._parts = tuple(parts.values())
-        self.released = [entry.start_key for entry in parts]
-        """A key of each range in which the commit itself releases the attempt's locks."""
-        self.is_refused = False
-        """The attempt has ended without effect, so the transaction needs a new one."""
+                self._far = far = self._far or Checks()
+                far.spans[span] = check
+        for entry, keys in (router.cached_groups(locked) or [(None, locked)]) if locked else ():
+            if entry is not None and entry in parts:
+                parts[entry] = replace(parts[entry], last_locked=keys[-1])
+            else:
+                self.unreleased += keys
+
+    def _part_at(self, entry: CachedRange | None) -> CommitPart | None:
+        """Return the part of the request for a range; None if another node leads it."""
+        if entry is None or entry.leaseholder != self._home.leaseholder:
+            return None
+        return self._parts.get(entry) or self._parts.setdefault(entry, CommitPart(entry.desc.range_id))
 
     async def run(
         self, attempt: AttemptId, start_ts: Timestamp | None, ts: Timestamp | None, deadline: Timestamp | None
@@ -107,17 +114,24 @@ class NodeCommit:
         ts: the attempt's own timestamp to try first, at or above all its reads.
         Raises KvError: nothing was written, except for AmbiguousResult.  Cancellation: is delayed while the outcome is unknown.
         """
-        sender, has_far = self._sender, bool(self._far)
-        for _ in range(TRIES_MAX if has_far else 1):
+        sender, home, far = self._sender, self._home, self._far
+        for _ in range(1 if far is None else TRIES_MAX):
             # An old first_ts would lie below the low water of a lease, or below the floor of outcomes.
             first_ts = sender.oracle.recent()
-            if first_ts is None or (ts is None and (has_far or self._home.leaseholder != sender.oracle.store_id)):
+            if first_ts is None or (ts is None and (far is not None or home.leaseholder != sender.oracle.store_id)):
                 first_ts = await sender.fresh()
                 ts = ts or first_ts
-            if ts is not None and has_far and await self._far.refresh(sender, attempt, ts):
+            if ts is not None and far is not None and await far.refresh(sender, attempt, ts):
                 self._counters.refreshes += 1
             meta = TxnMeta(attempt, self._anchor, first_ts, start_ts or MIN_TIMESTAMP)
-            reply = await self._send(NodeCommitRequest(self._home.desc.range_id, meta, ts, self._parts, has_far, deadline))
+            request = NodeCommitRequest(home.desc.range_id, meta, ts, tuple(self._parts.values()), far is not None, deadline)
+            first = sender.router.begin_at(home, request, sender.budget_s)
+            reply: object = None if first is None else first.answer
+            if isinstance(reply, Pending):
+                # This wait ignores a cancellation without a cancel scope, which would cost more than it does.
+                await reply.wait_settled(is_shielded=True)
+                reply = reply.peek()
+            reply = reply or await self._finish(request, first)
             if type(reply) is CommitReply:
                 self._counters.note_node_commit(len(self._groups))
                 return reply.ts
@@ -128,30 +142,24 @@ class NodeCommit:
         self._counters.node_commits_declined += 1
         return None
 
-    async def _send(self, request: NodeCommitRequest) -> Reply | None:
-        sender, began = self._sender, self._sender.now()
-        first = sender.router.begin_at(self._home, request, sender.budget_s)
-        answer: Any = None if first is None else first.answer
-        if isinstance(answer, Pending):
-            # This wait ignores a cancellation without a cancel scope, which would cost more than it does.
-            await answer.wait_settled(is_shielded=True)
-            answer = answer.peek()
-        reply: Reply | None = answer
-        if reply is None:
-            with trio.CancelScope(shield=True):
-                try:
-                    reply = await sender.router.send_once(self._home, request, first, sender.budget_s)
-                except KvError as error:
-                    sender.count_wait(began)
-                    if isinstance(error.detail, _OF_TRANSACTION):
-                        raise
-                    if isinstance(error.detail, AmbiguousResult):
-                        reply = await self._learn_outcome(request.meta)
-                    elif isinstance(error.detail, RangeKeyMismatch) and any(part.last_locked for part in self._parts):
-                        # A commit with intents would not notice a split that has taken only locks away.
-                        for desc in error.detail.descriptors:
-                            sender.router.cache.update(desc)
-        return reply
+    async def _finish(self, request: NodeCommitRequest, first: FirstTry | None) -> Reply | None:
+        """Go on with a request whose first try has failed, or could not be made without waiting."""
+        sender = self._sender
+        began = sender.now() if first is None else first.began
+        with trio.CancelScope(shield=True):
+            try:
+                return await sender.router.send_once(self._home, request, first, sender.budget_s)
+            except KvError as error:
+                sender.count_wait(began)
+                if isinstance(error.detail, _OF_TRANSACTION):
+                    raise
+                if isinstance(error.detail, AmbiguousResult):
+                    return await self._learn_outcome(request.meta)
+                if isinstance(error.detail, RangeKeyMismatch) and any(part.last_locked for part in request.parts):
+                    # A commit with intents would not notice a split that has taken only locks away.
+                    for desc in error.detail.descriptors:
+                        sender.router.cache.update(desc)
+        return None
 
     async def _learn_outcome(self, meta: TxnMeta) -> CommitReply | None:
         """Find the outcome of an unanswered request, or make sure that it has no effect.  Raises KvError AmbiguousResult."""
@@ -169,5 +177,5 @@ class NodeCommit:
         if len(self._groups) > 1:
             keys = tuple([key for _, some in self._groups for key in some])
             await self._cleaner.clean_up(CleanupJob(meta, keys, reply.ts, is_recorded=True))
-        self.is_refused, self.released = reply.ts is None, []
+        self.is_refused, self.is_recovered = reply.ts is None, True
         return None if reply.ts is None else CommitReply(reply.ts)

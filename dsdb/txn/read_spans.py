@@ -66,6 +66,13 @@ class ReadSpans(msgspec.Struct, eq=False):
             return None
         return sorted({*self._keys, *[span.start for span in self._spans]})
 
+    def keys_and_spans(self) -> tuple[Sequence[bytes], Sequence[Span]]:
+        """Return the single keys, maybe with repetitions, and the longer spans."""
+        if not self._spans:
+            return self._keys, ()
+        spans = self.merged()
+        return [start for start, end in spans if end == start + b"\x00"], [span for span in spans if span.end != span.start + b"\x00"]
+
     def merged(self) -> tuple[Span, ...]:
         """Return the spans, disjoint and ascending."""
         if self._keys or not self._is_merged:

@@ -25,6 +25,7 @@ from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
 from dsdb.kv.requests import NODE_COMMIT_ITEMS_MAX
+from dsdb.ranges import CachedRange
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import (
@@ -52,9 +53,7 @@ from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.node_commit import NodeCommit
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
-from dsdb.txn.port_errors import (
-    deadline_exceeded,
-)
+from dsdb.txn.port_errors import deadline_exceeded
 from dsdb.txn.reads import TxnReads
 
 T = TypeVar("T")
@@ -246,7 +245,7 @@ class KvTransaction(TxnReads, eq=False):
             if self._locks is not None:
                 self._locks.end()
                 await self._locks.wait_released()
-            ts = (None if self._weak is None else self._weak.latest) or await self.read_timestamp()
+            ts = (None if self._weak is None else self._weak.latest) or self._snapshot.ts or await self.read_timestamp()
             if deadline is not None and ts >= deadline and self._past is None:
                 raise deadline_exceeded()
             return ts
@@ -408,11 +407,24 @@ class KvTransaction(TxnReads, eq=False):
 
     async def _commit_buffer(self, deadline: Timestamp | None) -> Timestamp:
         """Commit writes that were not flushed.  After WriteBlockedError the transaction keeps its locks for another commit."""
-        services = self._services
+        services, weak = self._services, self._weak
         try:
-            if (at_node := self._node_commit()) is not None and (ts := await self._commit_at_node(at_node, deadline)) is not None:
-                return ts
-            snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
+            if (at_node := self._node_commit()) is not None:
+                self._is_committing = True
+                first_try = self._snapshot.ts if weak is None else weak.commit_ts(self._sender.now())
+                try:
+                    ts = await at_node.run(self.attempt, self.start_ts, first_try, deadline)
+                except KvError as error:
+                    found = self.port_error(error)
+                    services.counters.note_end(found)
+                    raise found from error
+                if ts is not None:
+                    self._sender.oracle.observe(ts)
+                    self._end_commit(True, None if at_node.is_recovered else at_node.unreleased)
+                    return ts
+                if at_node.is_refused:
+                    self._take_new_attempt()
+            snapshot = self._snapshot if weak is None else await self._before_commit(self._settle(weak))
             self._is_committing = True
             commit = BufferedCommit(self._sender, services.counters, services.cleaner)
             commit.begin(self._plan(snapshot, deadline))
@@ -424,53 +436,46 @@ class KvTransaction(TxnReads, eq=False):
             raise
         if self._locks is not None and commit.has_intents:
             self._locks.announce_commit(self._buffer.by_key, ts)
-        self._end_commit(True)
+        self._end_commit(True, None if self._locks is None else self._locks.keys_outside(self._buffer.by_key))
         return ts
 
     def _node_commit(self) -> NodeCommit | None:
         """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""
-        buffer, services, snapshot = self._buffer, self._services, self._snapshot
-        is_small = len(buffer.by_key) <= NODE_COMMIT_ITEMS_MAX and buffer.size_bytes <= services.limits.node_commit_bytes_max
-        groups = self._sender.router.cached_groups(sorted(buffer.by_key)) if is_small and not self._sender.room else None
-        if not groups or (first := groups[0][0]).leaseholder is None or any(entry.leaseholder != first.leaseholder for entry, _ in groups):
+        writes, services, sender = self._buffer.by_key, self._services, self._sender
+        is_small = len(writes) <= NODE_COMMIT_ITEMS_MAX and self._buffer.size_bytes <= services.limits.node_commit_bytes_max
+        if not is_small or sender.room or not (groups := sender.router.cached_groups(sorted(writes))):
             return None
-        if self._weak is not None:
-            checks = self._weak.complete_checks()
-        else:
-            spans = snapshot.reads.merged()
-            is_within = not spans or (first.start_key <= spans[0].start and spans[-1].end <= first.end_key)
-            if (len(groups) == 1 and is_within and not snapshot.reads.present) or len(spans) > NODE_COMMIT_ITEMS_MAX:
+        anchor, home = next(iter(writes)), groups[0][0]
+        for entry, _ in groups:
+            if entry.leaseholder is None or entry.leaseholder != home.leaseholder:
                 return None
-            checks = Checks()
-            if snapshot.ts is not None:
-                snapshot.reads.note_written(buffer.by_key)
-                checks.add_reads(snapshot.reads, Check(snapshot.ts, 0))
-        if checks.packed or len(checks.keys) + len(checks.spans) + len(checks.present) > NODE_COMMIT_ITEMS_MAX:
+            if entry.start_key <= anchor:
+                home = entry
+        checks = self._checks_of_reads(home if len(groups) == 1 else None) if self._weak is None else self._weak.complete_checks()
+        if checks is None or checks.packed or len(checks.keys) + len(checks.spans) + len(checks.present) > NODE_COMMIT_ITEMS_MAX:
             return None
-        locked = () if self._locks is None else self._locks.keys_besides(buffer.by_key)
-        return NodeCommit(self._sender, services.counters, services.cleaner, buffer.writes(), groups, checks, locked)
+        commit = NodeCommit(sender, services.counters, services.cleaner, groups, anchor, home)
+        commit.divide(writes, checks, () if self._locks is None else self._locks.keys_besides(writes))
+        return commit
 
-    async def _commit_at_node(self, commit: NodeCommit, deadline: Timestamp | None) -> Timestamp | None:
-        self._is_committing = True
-        first_try = self._snapshot.ts if self._weak is None else self._weak.commit_ts(self._sender.now())
-        try:
-            ts = await commit.run(self.attempt, self.start_ts, first_try, deadline)
-        except KvError as error:
-            found = self.port_error(error)
-            self._services.counters.note_end(found)
-            raise found from error
+    def _checks_of_reads(self, only: CachedRange | None) -> Checks | None:
+        """Return the reads of a serializable transaction as checks.  None if its only written range has them all."""
+        ts, reads, checks = self._snapshot.ts, self._snapshot.reads, Checks()
+        if only is not None and not reads.present:
+            spans = reads.merged()
+            if not spans or (only.start_key <= spans[0].start and spans[-1].end <= only.end_key):
+                return None
         if ts is not None:
-            self._sender.oracle.observe(ts)
-            self._end_commit(True, commit.released)
-        elif commit.is_refused:
-            self._take_new_attempt()
-        return ts
+            if reads.present:
+                reads.note_written(self._buffer.by_key)
+            checks.add_reads(reads, Check(ts, 0))
+        return checks
 
-    def _end_commit(self, is_committed: bool, released: Sequence[bytes] | None = None) -> None:
-        """released: keys of the ranges in which the commit itself releases the locks; by default the written ones."""
+    def _end_commit(self, is_committed: bool, unreleased: Sequence[bytes] | None = None) -> None:
+        """unreleased: as in `TxnLocks.end`."""
         self._is_committing = not is_committed
-        if self._locks is not None and self._locks.keys:
-            self._locks.end(() if not is_committed else list(self._buffer.by_key) if released is None else released)
+        if self._locks is not None:
+            self._locks.end(unreleased)
 
 
 StageTransaction = KvTransaction | MarkedReader

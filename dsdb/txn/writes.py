@@ -6,7 +6,8 @@ Invariants:
 Not here: all that needs a timestamp: reads, the flush and the commit (`transaction`).
 """
 
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Container, Iterable, Mapping
 
 import msgspec
 
@@ -72,7 +73,7 @@ class TxnWrites(msgspec.Struct, eq=False):
     """Row locks, from the first lock or flush on."""
     _query_locks: QueryLocks | None = None
     """Those of them that queries have taken."""
-    _marks: Sequence[int] = ()
+    _marks: list[int] = []
     """Sequences of open savepoints, ascending.  Flushed intents keep the writes that a rollback to them needs."""
     _undo_to: int | None = None
     """Savepoint to which flushed writes were rolled back, while their intents still have to be overwritten."""
@@ -136,16 +137,16 @@ class TxnWrites(msgspec.Struct, eq=False):
         """
         mark = self._buffer.savepoint()
         if is_kept:
-            self._marks = [*self._marks, mark]
+            self._marks.append(mark)
         return mark
 
     def release(self, savepoint: int) -> None:
         """Remove a savepoint and all later ones; the writes stay."""
-        self._marks = [mark for mark in self._marks if mark < savepoint]
+        del self._marks[bisect_left(self._marks, savepoint) :]
 
     def rollback_to(self, savepoint: int) -> None:
         """Discard the writes after a savepoint, and all later savepoints."""
-        self._marks = [mark for mark in self._marks if mark <= savepoint]
+        del self._marks[bisect_right(self._marks, savepoint) :]
         self._buffer.rollback_to(savepoint)
         if self._query_locks is not None:
             self._query_locks.rollback_to(savepoint)

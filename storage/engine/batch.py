@@ -8,7 +8,11 @@ Invariants:
 """
 
 import enum
+from collections.abc import Sequence
+from itertools import repeat
 from typing import TypeAlias
+
+import msgspec
 
 from dsdb.storage.engine.port import Family, Freed, WriteBatch
 
@@ -30,25 +34,27 @@ ChangeRecord: TypeAlias = tuple[Change, Family, bytes, bytes]
 _PUT, _DELETE, _DELETE_RANGE = Change.PUT, Change.DELETE, Change.DELETE_RANGE
 
 
-class RecordedBatch:
+class RecordedBatch(msgspec.Struct, eq=False):
     """Implements `port.WriteBatch`."""
 
-    __slots__ = ("changes", "freed", "is_written", "size_bytes")
-
-    def __init__(self) -> None:
-        self.changes: list[ChangeRecord] = []
-        """In the order of the calls."""
-        self.freed: tuple[Freed, ...] = ()
-        """The calls of `note_freed`."""
-        self.is_written = False
-        """Set by the engine when the batch is visible."""
-        self.size_bytes = 0
-        """Bytes of all keys and values."""
+    changes: list[ChangeRecord] = []
+    """In the order of the calls."""
+    freed: tuple[Freed, ...] = ()
+    """The calls of `note_freed`."""
+    is_written: bool = False
+    """Set by the engine when the batch is visible."""
+    size_bytes: int = 0
+    """Bytes of all keys and values."""
 
     def put(self, family: Family, key: bytes, value: bytes) -> None:
         """Set a key."""
         self.changes.append((_PUT, family, key, value))
         self.size_bytes += len(key) + len(value)
+
+    def put_many(self, family: Family, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
+        """Set keys."""
+        self.changes += zip(repeat(_PUT), repeat(family), keys, values)
+        self.size_bytes += sum(map(len, keys)) + sum(map(len, values))
 
     def delete(self, family: Family, key: bytes) -> None:
         """Remove a key, if it exists."""

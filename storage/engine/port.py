@@ -86,6 +86,9 @@ class WriteBatch(Protocol):
     def put(self, family: Family, key: bytes, value: bytes) -> None:
         """Set a key."""
 
+    def put_many(self, family: Family, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
+        """Set keys."""
+
     def delete(self, family: Family, key: bytes) -> None:
         """Remove a key, if it exists."""
 

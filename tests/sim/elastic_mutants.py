@@ -175,7 +175,7 @@ def removals_are_told_before_the_sync(patch: pytest.MonkeyPatch) -> None:
     """A removed replica is told so, and deleted, while a power failure can still undo its removal."""
 
     def at_once(self: RaftLoop, to: Any, notice: Any) -> None:
-        self.outbox.add(to, notice)
+        self.outbox.add([(to, notice)])
         self.schedule()
 
     patch.setattr(RaftLoop, "tell_removed", at_once)

@@ -48,7 +48,7 @@ def waits_for_intents_are_not_reported(patch: pytest.MonkeyPatch) -> None:
 
 def writes_overtake_locks(patch: pytest.MonkeyPatch) -> None:
     """A write without a lock ignores the locks of others."""
-    patch.setattr(LockTable, "first_locked", lambda *_: None)
+    patch.setattr(LockTable, "locked_keys", lambda *_: [])
 
 
 def silent_holders_keep_their_locks(patch: pytest.MonkeyPatch) -> None:

@@ -6,12 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb.kv.intent_requests import ResolveItem
+from dsdb.kv.requests import NodeCommitRequest
 from dsdb.storage.versions import KeyState
 from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.requests import lock_request_server
 from dsdb.store.requests.node_commits import _Commit
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
+from dsdb.txn import node_commit
 from dsdb.txn.node_commit import NodeCommit
 from tests.sim.protocol_mutants import Mutant
 
@@ -23,8 +25,7 @@ def nodes_ignore_checks(patch: pytest.MonkeyPatch) -> None:
 
 def nodes_choose_beside_other_checks(patch: pytest.MonkeyPatch) -> None:
     """A node takes a fresh commit timestamp although the gateway has refreshed reads only up to its own (rule 51)."""
-    send = NodeCommit._send
-    patch.setattr(NodeCommit, "_send", lambda self, request: send(self, replace(request, has_other_checks=False)))
+    patch.setattr(node_commit, "NodeCommitRequest", lambda *fields: replace(NodeCommitRequest(*fields), has_other_checks=False))
 
 
 def unanswered_commits_count_as_refused(patch: pytest.MonkeyPatch) -> None:

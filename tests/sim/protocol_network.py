@@ -62,14 +62,10 @@ class Process(Protocol):
 
 
 class _Call(Pending[Any]):
-    __slots__ = ("on_cancel", "pair", "scope", "server")
-
-    def __init__(self, pair: Pair, server: Process) -> None:
-        super().__init__()
-        self.pair = pair
-        self.server = server
-        self.scope: trio.CancelScope | None = None
-        self.on_cancel: Callable[[], None] = lambda: None
+    pair: Pair
+    server: Process
+    scope: trio.CancelScope | None = None
+    on_cancel: Callable[[], None] = lambda: None
 
     def end(self, result: "outcome.Outcome[Any]") -> None:
         if isinstance(result, outcome.Error):

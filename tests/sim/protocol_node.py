@@ -176,7 +176,7 @@ class SimNode:
         for desc in (*host.founded, *store.descriptors()):
             router.cache.update(desc)
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=router.cache, peers=peers, clock=clock)
-        timestamps.source = self.oracle
+        timestamps.use(self.oracle)
         self.counters = TxnCounters()
         self.cleaner = TxnCleaner(router, self.oracle, self.counters)
         self.heartbeats = LockHeartbeats(router, self.oracle)

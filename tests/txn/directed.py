@@ -43,7 +43,7 @@ class World:
         self.cluster = FakeCluster(random.Random(1), SPLITS)
         self.link = DirectedLink(self.cluster)
         self.gateway = Gateway(self.cluster, self.link, 1)
-        self.cluster.oracle.fresh_nowait = lambda: None  # type: ignore[method-assign]  # the oracle is on another node
+        self.cluster.oracle.fresh_nowait = lambda: None  # the oracle is on another node
 
     def begin(self, **keywords: Any) -> KvTransaction:
         return self.gateway.transactions.begin(**keywords)

@@ -16,30 +16,29 @@ Sans-I/O: the caller decides how to wait (`on_granted`).
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 
+import msgspec
+
 from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 
 
-class Latch:
+class Latch(msgspec.Struct, eq=False):
     """A request's place in the queues of its keys."""
 
-    __slots__ = ("blocks", "evaluated_ts", "is_released", "keys", "on_granted", "read_spans", "waiters", "waits_for", "write_spans")
-
-    def __init__(self, keys: Sequence[bytes], write_spans: Sequence[Span], read_spans: Sequence[Span]) -> None:
-        self.keys = keys
-        """Keys written, ascending."""
-        self.write_spans = write_spans
-        self.read_spans = read_spans
-        self.waits_for = 0
-        """Number of earlier latches that conflict and are not released."""
-        self.blocks: list[Latch] = []
-        """Later latches that wait for this one."""
-        self.evaluated_ts: Timestamp | None = None
-        """Timestamp of the evaluated write.  Reads at or above it wait until the write is applied."""
-        self.waiters: list[Callable[[], None]] = []
-        """Called at release, to wake reads."""
-        self.on_granted: Callable[[], None] | None = None
-        self.is_released = False
+    keys: Sequence[bytes]
+    """Keys written, ascending."""
+    write_spans: Sequence[Span]
+    read_spans: Sequence[Span]
+    waits_for: int = 0
+    """Number of earlier latches that conflict and are not released."""
+    blocks: "list[Latch]" = []
+    """Later latches that wait for this one."""
+    evaluated_ts: Timestamp | None = None
+    """Timestamp of the evaluated write.  Reads at or above it wait until the write is applied."""
+    waiters: list[Callable[[], None]] = []
+    """Called at release, to wake reads."""
+    on_granted: Callable[[], None] | None = None
+    is_released: bool = False
 
     @property
     def is_granted(self) -> bool:

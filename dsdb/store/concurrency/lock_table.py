@@ -23,7 +23,7 @@ Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease 
 import math
 from bisect import bisect_left, bisect_right, insort
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from enum import Enum
 from itertools import islice
 from typing import NamedTuple
@@ -410,20 +410,18 @@ class LockTable:
     def _is_free(self, attempt: AttemptId, key: bytes, mode: LockMode) -> bool:
         return not self._conflicting(attempt, key, mode) and (key not in self._queues or attempt in self._holders[key])
 
-    def first_locked(self, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> bytes | None:
-        """Return the first key that an attempt must not write, because of another one's lock; None if there is none."""
-        return next(self.locked_keys(attempt, keys, values), None)
-
-    def locked_keys(self, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> Iterator[bytes]:
-        """Yield all such keys."""
+    def locked_keys(self, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> list[bytes]:
+        """Return the keys that an attempt must not write, because of the locks of others."""
         packed: set[bytes] = set()
         if self._packed.of and (ordered := sorted(keys)):
             # No pack has the mode KEY SHARE, so each conflicts with every write.
             for pack in self._packed.of_others_in(attempt, Span(ordered[0], key_after(ordered[-1]))):
                 packed.update(held_among(pack, ordered))
+        found, alone = [], (attempt,)
         for key, value in zip(keys, values):
-            if key in packed or (key in self._holders and self._conflicting(attempt, key, mode_of_write(value))):
-                yield key
+            if key in packed or (self._holders.get(key, alone) != alone and self._conflicting(attempt, key, mode_of_write(value))):
+                found.append(key)
+        return found
 
     def has_all(self, attempt: AttemptId, keys: Sequence[bytes]) -> bool:
         """Return whether an attempt has locks on all these keys (ascending)."""
@@ -445,19 +443,25 @@ class LockTable:
     def _weaken(self, attempt: AttemptId, key: bytes, hold: _Hold | None) -> None:
         """Replace a lock by a weaker one, or by none.  Call `_pass_on` afterwards."""
         holds = self._holds_of[attempt]
-        if key in self._queues:
-            self._changed.append(key)
         if hold is not None:
             holds[key] = hold
+            if key in self._queues:
+                self._changed.append(key)
             return
         del holds[key]
-        self._count -= 1
+        self._free(attempt, (key,))
         if not holds:
             del self._holds_of[attempt]
             self._release_packs(attempt, NO_SAVEPOINT)
-        holders = self._holders.pop(key)
-        if len(holders) > 1:
-            self._holders[key] = tuple([other for other in holders if other != attempt])
+
+    def _free(self, attempt: AttemptId, keys: Collection[bytes]) -> None:
+        """Remove an attempt from the holders of keys."""
+        self._count -= len(keys)
+        for key in keys:
+            if key in self._queues:
+                self._changed.append(key)
+            if len(holders := self._holders.pop(key)) > 1:
+                self._holders[key] = tuple([other for other in holders if other != attempt])
 
     def _release_packs(self, attempt: AttemptId, savepoint: int) -> None:
         """Release the packs that an attempt has taken after a savepoint, and forget the attempt if it has no lock left."""
@@ -487,12 +491,14 @@ class LockTable:
 
     def release(self, attempt: AttemptId, now: float) -> None:
         """Release all locks of an attempt that has ended, and drop its waiting claims."""
-        self._release_packs(attempt, 0)
-        for key in list(self._holds_of.get(attempt, ())):
-            self._weaken(attempt, key, None)
+        if attempt in self._packed.of:
+            self._packed.release_after(attempt, 0)
+        self._heard_at.pop(attempt, None)
+        self._free(attempt, self._holds_of.pop(attempt, ()))
         for claim in list(self._claims_of.get(attempt, ())):
             self._drop(claim)
-        self._pass_on(now)
+        if self._changed:
+            self._pass_on(now)
 
     def release_after(self, attempt: AttemptId, savepoint: int, now: float, keys: Sequence[bytes] = ()) -> None:
         """Return the locks of an attempt to what they were at a savepoint: those on some keys, or without keys all."""

@@ -116,70 +116,41 @@ class TimestampCache:
             self.raise_low(stamps[-1])
             self._starts, self._readings = [], []
 
-    def reading(self, key: bytes) -> Reading:
-        """Return the newest read of a key."""
-        newest: Reading | None = (self.low, None)
-        point = self._points.get(key)
-        if point is not None:
-            newest = _newest(newest, point)
-        point = self._older.get(key)
-        if point is not None:
-            newest = _newest(newest, point)
-        if self._starts:
-            index = bisect_right(self._starts, key) - 1
-            if index >= 0:
-                newest = _newest(newest, self._readings[index])
-        assert newest is not None
-        return newest
-
-    def bound(self, key: bytes, ts: Timestamp, attempt: AttemptId) -> Timestamp:
-        """Return the timestamp that a write of a key must exceed; 0 if `attempt` may write at `ts`."""
-        read_ts, owner = self.reading(key)
-        if read_ts > ts or (read_ts == ts and owner != attempt):
-            return read_ts
-        return MIN_TIMESTAMP
-
-    def bound_of_all(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId) -> Timestamp:
-        """Return the highest `bound` of some keys (ascending).  Skips parts of the cache without reads at or above `ts`."""
-
-        def bounds(reading: Reading | None) -> bool:
-            return reading is not None and (reading[0] > ts or (reading[0] == ts and reading[1] != attempt))
-
-        highest = self.low if self.low >= ts else MIN_TIMESTAMP
-        for points, newest in ((self._points, self._points_ts), (self._older, self._older_ts)):
-            if newest >= ts:
-                readings = [points[key] for key in points.keys() & keys]
-                highest = max([highest, *[reading[0] for reading in readings if bounds(reading)]])
-        starts = self._starts
+    def bound(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId) -> Timestamp:
+        """Return the timestamp that writes of some keys (ascending) must exceed; 0 if `attempt` may write them at `ts`."""
+        readings: list[Reading | None] = [(self.low, None)]
+        if self._points_ts >= ts:
+            readings += map(self._points.get, keys)
+        if self._older_ts >= ts:
+            readings += map(self._older.get, keys)
         # Visit only the segments that have keys: a row and its index entries may have thousands of segments between them.
-        at = 0
-        while at < len(keys):
+        starts, at = self._starts, 0
+        while starts and at < len(keys):
             following = bisect_right(starts, keys[at])
-            reading = self._readings[following - 1] if following else None
-            if reading is not None and reading[0] > highest and bounds(reading):
-                highest = reading[0]
+            if following:
+                readings.append(self._readings[following - 1])
             at = bisect_left(keys, starts[following], at) if following < len(starts) else len(keys)
-        return highest
+        return _bound(readings, ts, attempt)
 
     def bound_of_span(self, span: Span, ts: Timestamp, attempt: AttemptId) -> Timestamp:
-        """Return the highest `bound` of all keys in a span."""
-
-        def bounds(reading: Reading | None) -> bool:
-            return reading is not None and (reading[0] > ts or (reading[0] == ts and reading[1] != attempt))
-
-        highest = self.low if self.low >= ts else MIN_TIMESTAMP
+        """Return the `bound` of all keys in a span."""
+        readings: list[Reading | None] = [(self.low, None)]
         for points, newest in ((self._points, self._points_ts), (self._older, self._older_ts)):
             if newest >= ts:
-                highest = max([highest, *[reading[0] for key, reading in points.items() if bounds(reading) and span.contains(key)]])
-        starts = self._starts
-        for index in range(max(bisect_right(starts, span.start) - 1, 0), bisect_left(starts, span.end)):
-            reading = self._readings[index]
-            if reading is not None and bounds(reading):
-                highest = max(highest, reading[0])
-        return highest
+                readings += [reading for key, reading in points.items() if reading[0] >= ts and span.contains(key)]
+        readings += self._readings[max(bisect_right(self._starts, span.start) - 1, 0) : bisect_left(self._starts, span.end)]
+        return _bound(readings, ts, attempt)
 
     def __len__(self) -> int:
         return len(self._points) + len(self._older) + len(self._starts)
+
+
+def _bound(readings: list[Reading | None], ts: Timestamp, attempt: AttemptId) -> Timestamp:
+    highest = MIN_TIMESTAMP
+    for read_ts, owner in filter(None, readings):
+        if read_ts >= ts and read_ts > highest and (read_ts > ts or owner != attempt):
+            highest = read_ts
+    return highest
 
 
 def _newest(one: Reading | None, other: Reading | None) -> Reading | None:

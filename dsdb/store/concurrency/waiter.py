@@ -12,8 +12,6 @@ T = TypeVar("T")
 class Waiter(Pending[T]):
     """A result whose errors are those of ranges."""
 
-    __slots__ = ()
-
     def fail(self, detail: KvErrorDetail) -> None:
         """Provide an error instead of a result."""
         if not self.is_settled:

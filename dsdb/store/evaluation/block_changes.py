@@ -172,7 +172,7 @@ class _Lookup:
                 raise KvError(BelowThreshold(threshold))
             if newest > ts:
                 raise KvError(Conflict(self._keys[place], newest))
-        read = replica.cache.bound_of_all(list(compress(self._keys, is_live.tolist())), ts, self._attempt)
+        read = replica.cache.bound(list(compress(self._keys, is_live.tolist())), ts, self._attempt)
         return max(read, newest if newest >= ts else MIN_TIMESTAMP)
 
 

@@ -45,6 +45,8 @@ from dsdb.kv.requests import (
     ScanReply,
     ScanRequest,
     Write,
+    key_of,
+    value_of,
 )
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
@@ -291,8 +293,8 @@ def check_commit(request: CommitRequest) -> tuple[tuple[bytes, ...], tuple[Write
     """Return the keys and writes of a commit in key order.  Raises InvalidRequest."""
     writes = request.writes
     if len(writes) > 1:
-        writes = tuple(sorted(writes, key=lambda write: write.key))
-    keys = tuple([write.key for write in writes])
+        writes = tuple(sorted(writes, key=key_of))
+    keys = tuple(map(key_of, writes))
     if not keys or len(set(keys)) != len(keys):
         raise KvError(InvalidRequest("a commit needs writes, and one of each key"))
     if request.ts is None and request.has_other_reads:
@@ -364,9 +366,10 @@ def evaluate_commit(
     if lookup is not None:
         require_current(replica, lookup)
     if lookup is None or not lookup.has_versions:
-        bound, newest_ts, existing = bound_of_writes(replica, keys, writes, ts, attempt)
+        bound, newest, existing = bound_of_writes(replica, keys, writes, ts, attempt)
+        newest_ts = max(newest.values())
     else:
-        bound = cache.bound_of_all(keys, ts, attempt)
+        bound = cache.bound(keys, ts, attempt)
         if lookup.newest_ts >= ts:
             bound = max(bound, lookup.newest_ts)
         newest_ts, existing = lookup.newest_ts, lookup.existing
@@ -391,7 +394,7 @@ def evaluate_commit(
         raise KvError(KeyExists(existing))
     if request.deadline is not None and ts >= request.deadline:
         raise KvError(DeadlinePassed(ts))
-    values = tuple([write.value for write in writes])
+    values = tuple(map(value_of, writes))
     require_unlocked(replica, attempt, keys, values)
     if request.last_locked:
         replica.require_keys(request.last_locked, request.last_locked)
@@ -409,37 +412,34 @@ def evaluate_commit(
     )
 
 
-def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes], values: Sequence[bytes | None]) -> None:
+def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> None:
     """Raise LockConflict if a write would overtake the holder of a lock (rule 41).  Later locked reads wait for the write's latch."""
-    if len(replica.locks) and (key := replica.locks.first_locked(attempt, keys, values)) is not None:
-        raise LockConflict(key)
+    if locked := replica.locks.locked_keys(attempt, keys, values):
+        raise LockConflict(locked[0])
 
 
 def bound_of_writes(
     replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], ts: Timestamp, attempt: AttemptId
-) -> tuple[Timestamp, Timestamp, bytes | None]:
-    """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of their keys' newest version, and the first key that
+) -> tuple[Timestamp, dict[bytes, Timestamp], bytes | None]:
+    """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of each key's newest version, and the first key that
     exists and must be absent.  Raises IntentConflict.
     """
-    cache = replica.cache
-    bound = newest_ts = MIN_TIMESTAMP
+    newest: dict[bytes, Timestamp] = {}
     existing: bytes | None = None
     met = replica.machine.provisional.foreign_at(keys, None)
-    for write, stored in zip(writes, replica.rows.key_states(keys)):
-        key = write.key
-        standing_ts, is_there, intent = (stored.intent and replica.state_after_cleanup(key, stored.intent)) or stored
-        cached = cache.bound(key, ts, attempt)
-        if cached > bound:
-            bound = cached
-        if intent is not None:
-            met.append((key, intent))
-        if standing_ts > newest_ts:
-            newest_ts = standing_ts
-        if is_there and write.must_be_absent and existing is None:
-            existing = key
+    for write, state in zip(writes, replica.rows.key_states(keys)):
+        if (intent := state.intent) is not None:
+            if (resolved := replica.state_after_cleanup(write.key, intent)) is None:
+                met.append((write.key, intent))
+                continue
+            state = resolved
+        newest[write.key] = state.ts
+        if write.must_be_absent and state.is_there and existing is None:
+            existing = write.key
     if met:
         raise IntentConflict(met, ts, is_write=True)
-    return max(bound, newest_ts) if newest_ts >= ts else bound, newest_ts, existing
+    bound, newest_ts = replica.cache.bound(keys, ts, attempt), max(newest.values())
+    return max(bound, newest_ts) if newest_ts >= ts else bound, newest, existing
 
 
 def _refresh(

@@ -103,7 +103,6 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     replica.require_writable()
     keys, sequence = writes.keys, writes.sequence
     replica.require_keys(keys[0], keys[-1])
-    cache = replica.cache
     # Collected versions can no longer bump a write, so the threshold does (rule 31).
     threshold = replica.machine.state.threshold
     bound, own_ts = threshold if ts <= threshold else MIN_TIMESTAMP, MIN_TIMESTAMP
@@ -133,7 +132,6 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
             existing = _existing_since(key, current, intent)
         missing.append(key)
         missing_values.append(value)
-        bound = max(bound, cache.bound(key, ts, meta.attempt))
         if current.ts >= ts:
             bound = max(bound, current.ts)
     if met:
@@ -143,6 +141,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     if not missing:
         return PrewriteReply(own_ts)
     require_unlocked(replica, meta.attempt, missing, missing_values)
+    bound = max(bound, replica.cache.bound(missing, ts, meta.attempt))
     return PrewriteCommand(
         generation=replica.descriptor.generation,
         lease_term=replica.lease_term,

@@ -54,7 +54,7 @@ class _Succession:
     def tell_next(self, range_id: RangeId, outbox: Outbox, now: float) -> bool:
         """Ask the next successor to campaign.  Return whether to repeat this.  A replica that knows a newer term ignores it."""
         replica_id, store_id = self._successors[self._told % len(self._successors)]
-        outbox.add(store_id, RaftEnvelope(range_id, TimeoutNow(to=replica_id, sender=self._sender, term=self._term)))
+        outbox.add([(store_id, RaftEnvelope(range_id, TimeoutNow(to=replica_id, sender=self._sender, term=self._term)))])
         self._told += 1
         self.remind_at = now + REMIND_S
         return self._told < REMINDERS_MAX

@@ -63,7 +63,7 @@ class AppendBatching:
         self._proposed_at = now
         if type(command) not in _DEFERRABLE:
             replica.raft.release_appends()
-        elif follows and replica.range_id not in self._in_window:
+        elif follows and replica.range_id not in self._in_window and len(replica.raft.membership.voters) > 2:
             self._defer(replica, now)
 
     def _defer(self, replica: Replica, now: float) -> None:

@@ -72,9 +72,7 @@ def put_commit_part(machine: StateMachine, batch: WriteBatch, index: int, term: 
     end = parts.done + PART_WRITES
     if end >= len(command.keys):
         return False
-    ts, put = command.ts, mvcc.put
-    for key, value in zip(command.keys[parts.done : end], command.values[parts.done : end]):
-        put(batch, key, ts, value)
+    mvcc.put_many(batch, command.keys[parts.done : end], command.ts, command.values[parts.done : end])
     parts.done = end
     return True
 

@@ -40,7 +40,7 @@ from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
 from dsdb.store.raft_loop.append_batching import AppendBatching
 from dsdb.store.raft_loop.large_commands import apply_part
 from dsdb.store.raft_loop.log_truncation import truncation_index
-from dsdb.store.raft_loop.peer_outbox import Outbox
+from dsdb.store.raft_loop.peer_outbox import Addressed, Outbox
 from dsdb.store.replica.config_entries import apply_config_entry
 from dsdb.store.replica.replica import Proposal, Replica
 from dsdb.store.shared.context import StoreContext
@@ -62,7 +62,7 @@ TURN_RANGES = 256
 PROMPT_BYTES_MAX = 128 * 1024
 """More bytes than this are synced in the disk thread, even if the disk has been fast with less."""
 
-_Unsynced: TypeAlias = tuple[dict[RangeId, StableMark], list[tuple[StoreId, RaftEnvelope | ReplicaNotice]]]
+_Unsynced: TypeAlias = tuple[dict[RangeId, StableMark], list[Addressed]]
 """What the next sync makes durable, and the messages that leave after it."""
 
 
@@ -134,7 +134,7 @@ class RaftLoop:
         """Functions to call after `_batch` is written."""
         self._unwritten: list[tuple[Replica, Proposal]] = []
         """Proposals to answer after `_batch` is written."""
-        self._staged: list[tuple[StoreId, RaftEnvelope | ReplicaNotice]] = []
+        self._staged: list[Addressed] = []
         """Messages that leave after `_batch` is written."""
         self.is_stalled = False
         """The engine refused `_batch`, which must be written before anything else."""
@@ -145,7 +145,7 @@ class RaftLoop:
         self._pause_s = 0.0
         self._marks: dict[RangeId, StableMark] = {}
         """The log positions that the next sync makes durable."""
-        self._held: list[tuple[StoreId, RaftEnvelope | ReplicaNotice]] = []
+        self._held: list[Addressed] = []
         """Messages that leave after the next sync."""
         self._unsynced_bytes = 0
         self._needs_sync = False
@@ -347,8 +347,8 @@ class RaftLoop:
                 replica.raft.synced(*marks[range_id])
                 if replica.raft.has_ready:
                     self._dirty.add(range_id)
-        for to, envelope in held:
-            self.outbox.add(to, envelope)
+        if held:
+            self.outbox.add(held)
 
     def write_soon(self, replica: Replica, fill: Callable[[WriteBatch], None]) -> None:
         """Write changes of a replica's META keys with the next turn, durably."""
@@ -376,7 +376,10 @@ class RaftLoop:
         self._has_more = False
         while self._dirty and not self._has_more:
             self.turns += 1
-            range_ids = self._dirty_now(first)
+            range_ids = sorted(self._dirty)
+            if len(range_ids) > TURN_RANGES:
+                range_ids = self._some_of(range_ids, first)
+            self._dirty.difference_update(range_ids)
             self._changed.update(range_ids)
             for range_id in range_ids:
                 replica = self._replicas.get(range_id)
@@ -388,19 +391,12 @@ class RaftLoop:
                 break
         self.outbox.flush()
 
-    def _dirty_now(self, first: RangeId | None) -> list[RangeId]:
-        """Take the dirty ranges.  If there are very many, take some in rotation, and always the system range and `first`."""
-        range_ids = sorted(self._dirty)
-        if len(range_ids) <= TURN_RANGES:
-            self._dirty.clear()
-            return range_ids
+    def _some_of(self, range_ids: list[RangeId], first: RangeId | None) -> list[RangeId]:
+        """Choose some of very many dirty ranges in rotation, and always the system range and `first`."""
         begin = bisect_right(range_ids, self._turned_last)
         some = [*range_ids[begin:], *range_ids[:begin]][:TURN_RANGES]
-        self._turned_last = some[-1]
-        some[:0] = [one for one in (SYSTEM_RANGE, first) if one in self._dirty and one not in some]
-        self._dirty.difference_update(some)
-        self._has_more = True
-        return some
+        self._turned_last, self._has_more = some[-1], True
+        return [one for one in (SYSTEM_RANGE, first) if one in self._dirty and one not in some] + some
 
     def _write(self) -> bool:
         """Write the turn's batch and do what depends on it.  Return whether the engine accepted it."""
@@ -418,8 +414,7 @@ class RaftLoop:
         self._unwritten.clear()
         if self._staged:
             staged, self._staged = self._staged, []
-            for to, envelope in staged:
-                self.outbox.add(to, envelope)
+            self.outbox.add(staged)
         if self._after_write:
             after_write, self._after_write = self._after_write, []
             for act in after_write:
@@ -447,8 +442,12 @@ class RaftLoop:
                 self._batch.put(META, replica.keys.hard_state, encode(ready.hard_state))
             if ready.entries:
                 replica.log.append(self._batch, ready.entries)
-            if ready.messages or ready.messages_after_sync:
-                self._post(replica, ready)
+            if ready.messages:
+                self._stage(replica, ready.messages, self._staged)
+            if ready.messages_after_sync:
+                # Earlier turns or this one may have written data that is not durable yet.
+                is_durable = not (self._needs_sync or self._is_syncing or ready.stable is not None)
+                self._stage(replica, ready.messages_after_sync, self._staged if is_durable else self._held)
             if ready.stable is not None:
                 self._marks[range_id] = ready.stable
                 self._needs_sync = True
@@ -463,23 +462,12 @@ class RaftLoop:
         if raft.has_ready:
             self._dirty.add(range_id)
 
-    def _post(self, replica: Replica, ready: Ready) -> None:
-        for message in ready.messages:
-            self._stage(replica, message, self._staged)
-        if ready.messages_after_sync:
-            # Earlier turns or this one may have written data that is not durable yet.
-            is_durable = not (self._needs_sync or self._is_syncing or ready.stable is not None)
-            target = self._staged if is_durable else self._held
-            for message in ready.messages_after_sync:
-                self._stage(replica, message, target)
-
-    def _stage(self, replica: Replica, message: Message, target: list[tuple[StoreId, RaftEnvelope | ReplicaNotice]]) -> None:
-        if type(message) is InstallSnapshot:
-            self._after_write.append(lambda: self._events.on_snapshot_wanted(replica, message))
-            return
-        to = replica.stores.get(message.to)
-        if to is not None:
-            target.append((to, RaftEnvelope(replica.range_id, message)))
+    def _stage(self, replica: Replica, messages: tuple[Message, ...], target: list[Addressed]) -> None:
+        for message in messages:
+            if type(message) is InstallSnapshot:
+                self._after_write.append(partial(self._events.on_snapshot_wanted, replica, message))
+            elif (to := replica.stores.get(message.to)) is not None:
+                target.append((to, RaftEnvelope(replica.range_id, message)))
 
     # ---- Apply ----
 
@@ -501,7 +489,7 @@ class RaftLoop:
                 machine.advance(batch, entry.index, entry.term)
                 replica.take_proposal(entry.index, entry.term)
                 if entry.term == replica.raft.term and replica.is_leader:
-                    self._after_write.append(lambda term=entry.term: self._events.on_lease_started(replica, term))  # type: ignore[misc]
+                    self._after_write.append(partial(self._events.on_lease_started, replica, entry.term))
             else:
                 proposal = replica.take_proposal(entry.index, entry.term)
                 if proposal is not None:
@@ -530,14 +518,14 @@ class RaftLoop:
                     self._note_bounds(replica, command, result, entry.term)
                 if proposal is not None:
                     self._unwritten.append((replica, proposal))
-                    self._after_write.append(lambda done=proposal, outcome=result: replica.finish(done, outcome))  # type: ignore[misc]
+                    self._after_write.append(partial(replica.finish, proposal, result))
                 checksum = command if type(command) is ChecksumCommand else None
             queue.popleft()
             has_changed = True
             last = entry.index
             if checksum is not None:
                 # Write this batch without later entries, because the checksum must not include them.
-                self._after_write.append(lambda command=checksum: self._events.on_checksum(replica, command))  # type: ignore[misc]
+                self._after_write.append(partial(self._events.on_checksum, replica, checksum))
                 break
             if replica.is_destroyed:
                 queue.clear()
@@ -549,7 +537,7 @@ class RaftLoop:
         machine.put_applied(batch)
         if machine.provisional.committed:
             replica.has_blocks = True
-        self._after_write.append(lambda: self._applied(replica, last))
+        self._after_write.append(partial(self._applied, replica, last))
 
     def _halt_damaged(self, replica: Replica, entry: Entry, proposal: Proposal | None, error: CorruptionError) -> None:
         replica.machine.is_damaged = True

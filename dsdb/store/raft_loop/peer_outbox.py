@@ -4,6 +4,9 @@ Invariants:
 - Messages to one store keep the order in which they were added.
 """
 
+from collections.abc import Iterable
+from typing import TypeAlias
+
 from msgspec.structs import replace
 
 from dsdb.env import Clock
@@ -23,6 +26,9 @@ from dsdb.store.shared.messages import (
     SupportRequest,
     Transport,
 )
+
+Addressed: TypeAlias = tuple[StoreId, RaftEnvelope | ReplicaNotice]
+"""A store, and a Raft message for it or the notice that its replica was removed (`RaftLoop.tell_removed`)."""
 
 
 class _PendingFrame:
@@ -87,14 +93,15 @@ class Outbox:
             self._messages.setdefault(store, [])
         return frame
 
-    def add(self, to: StoreId, message: RaftEnvelope | ReplicaNotice) -> None:
-        """Add a Raft message, or the notice that the store's replica was removed (`RaftLoop.tell_removed`)."""
-        if isinstance(message, ReplicaNotice):
-            self._to(to).removed.append(message)
-            return
-        self._messages.setdefault(to, []).append(message)
-        if to in self._owed:
-            self._to(to)
+    def add(self, messages: Iterable[Addressed]) -> None:
+        """Add messages."""
+        for to, message in messages:
+            if isinstance(message, ReplicaNotice):
+                self._to(to).removed.append(message)
+                continue
+            self._messages.setdefault(to, []).append(message)
+            if to in self._owed:
+                self._to(to)
 
     def request(self, to: StoreId, request: SupportRequest) -> None:
         """Ask for support."""
@@ -159,7 +166,8 @@ class Outbox:
         if not self._messages:
             return
         all_messages, self._messages = self._messages, {}
-        refuses_writes, disk = self._disk_health.refuses_writes, self._disk_health.state
+        refuses_writes = self._disk_health.refuses_writes
+        disk = self._disk_health.state if refuses_writes else self._disk_health.space
         for store in sorted(all_messages):
             messages, frame = tuple(all_messages[store]), self._frames.pop(store, None)
             if frame is None:

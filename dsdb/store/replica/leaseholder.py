@@ -104,8 +104,7 @@ class Leaseholder:
     def learn_commit(self, attempt: AttemptId, ts: Timestamp) -> None:
         """Do the same, and pass the attempt's locks on (rule 52)."""
         self.note_committed(attempt, ts)
-        if len(self.locks):
-            self.locks.release(attempt, self.context.clock.now())
+        self.locks.release(attempt, self.context.clock.now())
 
     def state_after_cleanup(self, key: bytes, intent: Intent) -> KeyState | None:
         """Return the state in which the next command finds a key, if a carried step resolves its intent before; else None."""
@@ -164,8 +163,7 @@ class Leaseholder:
             self.cache.raise_low(self.closed_here)
 
     def newly_closed(self) -> Timestamp:
-        """Close timestamps and return the highest, for the next command to carry; MIN_TIMESTAMP if an earlier command carries it."""
-        self.close_timestamps()
+        """Return the closed timestamp for the next command to carry; MIN_TIMESTAMP if an earlier command carries it."""
         if self.closed_here <= self._logged:
             return MIN_TIMESTAMP
         self._logged = self.closed_here

@@ -59,6 +59,7 @@ from dsdb.store.state.commands import (
     Command,
     CommitCommand,
     EndTxnCommand,
+    PrewriteCommand,
     RefuseCommand,
     RemoveRecordsCommand,
     ResolveCommand,
@@ -66,13 +67,7 @@ from dsdb.store.state.commands import (
     encode_command,
 )
 from dsdb.store.state.state_machine import Result, StateMachine, is_error
-from dsdb.store.state.stored_state import (
-    ReplicaKeys,
-    ReplicatedState,
-    log_prefix,
-    read_applied,
-    read_hard_state,
-)
+from dsdb.store.state.stored_state import ReplicaKeys, ReplicatedState, log_prefix, read_applied, read_hard_state
 
 log = logging.getLogger("dsdb.store")
 
@@ -300,7 +295,8 @@ class Replica(Leaseholder):
         """Raise KvError unless this replica may serve now and knows the low water of its lease."""
         self.require_lease()
         # Timestamps that the store closed for all ranges at once (`closed_timestamp_exchange`) bind this range from here on.
-        self.close_timestamps()
+        if self.context.closed_target > self.closed_here:
+            self.close_timestamps()
         if self.low_water_term != self.lease_term:
             raise KvError(Unavailable(f"range {self.range_id} has a new leaseholder that waits for its first timestamp"))
 
@@ -476,12 +472,10 @@ class Replica(Leaseholder):
 
     def propose(self, command: Command, latch: Latch | None) -> "Waiter[Reply]":
         """Propose a command; its latch is released when its outcome is known.  Raises KvError if it was not proposed."""
-        context = self.context
-        if (refusal := refusal_by_disks(context, self.range_id, self.raft, self.stores, command)) is not None:
-            raise KvError(refusal)
-        if context.disk_health.peers and self.is_held_up_by_disks:
-            raise KvError(Unavailable(f"range {self.range_id} has too few replicas whose disks take writes"))
-        if len(self.pending) >= context.config.proposals_max:
+        health = self.context.disk_health
+        if health.full is not None or health.space or health.peer_states or health.peers:
+            self._require_disks(command)
+        if len(self.pending) >= self.context.config.proposals_max:
             raise KvError(Unavailable(f"range {self.range_id} has too many commands in progress"))
         if not (isinstance(command, CARRIERS) and self.cleanups.queued):
             return self._await(self.raft.propose(encode_command(command)), command, latch)
@@ -489,6 +483,13 @@ class Replica(Leaseholder):
         waiter = self._await(self.raft.propose(encode_command(command)), command, latch)
         self.pending[self.raft.log.last_index].steps = self.cleanups.take()
         return waiter
+
+    def _require_disks(self, command: Command) -> None:
+        """Raise KvError unless a quorum of disks takes a command."""
+        if (refusal := refusal_by_disks(self.context, self.range_id, self.raft, self.stores, command)) is not None:
+            raise KvError(refusal)
+        if self.is_held_up_by_disks:
+            raise KvError(Unavailable(f"range {self.range_id} has too few replicas whose disks take writes"))
 
     @property
     def is_held_up_by_disks(self) -> bool:
@@ -539,17 +540,18 @@ class Replica(Leaseholder):
         if proposal.steps:
             # A former leader may have this result from a Raft snapshot, and so from another copy of the command.
             self.end_steps(proposal.steps, is_applied=not is_error(result) and self.raft.term == proposal.term and self.is_leader)
-        command = proposal.command
-        self.context.commit_latency.note(self.context.clock.now() - proposal.proposed_at)
-        if type(command) is not CommitCommand:
+        command, now = proposal.command, self.context.clock.now()
+        self.context.commit_latency.note(now - proposal.proposed_at)
+        if type(command) is CommitCommand:
+            self.locks.release(command.attempt, now)
+        elif type(command) is not PrewriteCommand:
             if isinstance(command, (StageCommand, EndTxnCommand)):
                 self.txn_state.notify(command.meta.attempt)
             elif isinstance(command, RemoveRecordsCommand):
                 for attempt in command.attempts:
                     self.txn_state.notify(attempt)
-        if len(self.locks):
             for attempt in attempts_ended_by(command):
-                self.locks.release(attempt, self.context.clock.now())
+                self.locks.release(attempt, now)
         if is_error(result):
             proposal.waiter.fail(result)  # type: ignore[arg-type]  # is_error has looked
         else:

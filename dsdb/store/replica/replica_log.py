@@ -144,7 +144,8 @@ class ReplicaLog:
         """Put entries into a batch, replacing all entries from the first one's index on."""
         first = entries[0].index
         cache = self._cache
-        self._evict()
+        if self._cache_bytes > self._cache_bytes_max:
+            self._evict()
         if first <= self._last:
             batch.delete_range(RAFT, self._key(first), self._key(self._last + 1))
             if cache and first <= cache[0].index:
@@ -166,8 +167,6 @@ class ReplicaLog:
             self._parted_bytes = self.bytes
 
     def _evict(self) -> None:
-        if self._cache_bytes <= self._cache_bytes_max:
-            return
         # Drop half at a time, so that the rest is rarely moved.
         drop = 0
         while self._cache_bytes > self._cache_bytes_max // 2 and drop < len(self._cache) - 1:

@@ -8,17 +8,30 @@ Invariants:
 - The request holds no latch while it waits, so requests over several ranges cannot deadlock.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+
+import msgspec
 
 from dsdb.env.pending import Pending
 from dsdb.kv.errors import AmbiguousResult, BelowThreshold, Conflict, DeadlinePassed, InvalidRequest, KeyExists, KvError, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.intent_requests import PrewriteReply, Pusher, RecordReply, TxnStatus
-from dsdb.kv.requests import NODE_COMMIT_ITEMS_MAX, BumpReply, CommitPart, CommitReply, NodeCommitRequest, ReadRequest, RefuseRequest, Reply
+from dsdb.kv.requests import (
+    NODE_COMMIT_ITEMS_MAX,
+    BumpReply,
+    CommitPart,
+    CommitReply,
+    NodeCommitRequest,
+    ReadRequest,
+    RefuseRequest,
+    Reply,
+    key_of,
+    value_of,
+)
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import point_span
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import IntentsFoundError, View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
@@ -61,10 +74,18 @@ class NodeCommits:
         self._context, self._replica_of, self._clearer, self._cleanups, self._fresh = context, replica_of, clearer, cleanups, fresh
 
     def _commit_of(self, home: Replica, request: NodeCommitRequest) -> "_Commit":
-        parts = request.parts
-        if not parts or not parts[0].writes or sum([len(part.writes) for part in parts]) > NODE_COMMIT_ITEMS_MAX:
+        parts: list[_Part] = []
+        written: list[_Part] = []
+        count = 0
+        for asked in request.parts:
+            replica = self._replica_of(asked.range_id) if parts else home
+            parts.append(_Part(replica, asked, tuple(map(key_of, asked.writes)), tuple(map(value_of, asked.writes))))
+            if asked.writes:
+                written.append(parts[-1])
+                count += len(asked.writes)
+        if not parts or not parts[0].keys or count > NODE_COMMIT_ITEMS_MAX:
             raise KvError(InvalidRequest(f"a commit at a node needs writes in its first range, and {NODE_COMMIT_ITEMS_MAX} at most"))
-        return _Commit(request, [home, *[self._replica_of(part.range_id) for part in parts[1:]]], self._cleanups)
+        return _Commit(request, parts, written, self._cleanups, home, len(written))
 
     def start(self, home: Replica, request: NodeCommitRequest) -> Started:
         """Propose the commit, if nothing has to be waited for.  Raises KvError."""
@@ -131,87 +152,97 @@ async def refuse_at_anchor(replica: Replica, request: RefuseRequest, anchor: byt
     return await waiter.wait()
 
 
-class _Commit:
+class _Part(msgspec.Struct, eq=False):
+    """The share of one range in a commit."""
+
+    replica: Replica
+    asked: CommitPart
+    keys: tuple[bytes, ...]
+    """Of its writes, ascending; …"""
+    values: tuple[bytes | None, ...]
+    newest: dict[bytes, Timestamp] = {}
+    """… and the timestamps of their newest versions, as evaluation has found them."""
+
+
+class _Commit(msgspec.Struct, eq=False):
     """One request, from its evaluation until its commands are applied."""
 
-    __slots__ = ("_cleanups", "_left", "_parts", "_request", "_steps_left", "_written", "replica")
-
-    def __init__(self, request: NodeCommitRequest, replicas: list[Replica], cleanups: Cleanups) -> None:
-        self._request, self._cleanups = request, cleanups
-        self._parts = [(replica, part, tuple([write.key for write in part.writes])) for replica, part in zip(replicas, request.parts)]
-        self._written = [(replica, keys) for replica, _, keys in self._parts if keys]
-        self._left = len(self._written)
-        """Commands that are not applied yet."""
-        self._steps_left = SEARCH_STEPS_MAX
-        self.replica = replicas[0]
-        """The replica that was evaluated last, and has raised an exception if there was one."""
+    _request: NodeCommitRequest
+    _parts: list[_Part]
+    """That of the anchor first."""
+    _written: list[_Part]
+    _cleanups: Cleanups
+    replica: Replica
+    """The replica that was evaluated last, and has raised an exception if there was one."""
+    _left: int
+    """Commands that are not applied yet."""
+    _steps: int = 0
+    """Steps in which it has searched spans."""
 
     def propose(self, ts: Timestamp) -> Waiter[Reply] | CommitReply | BumpReply:
         """Evaluate at `ts`, and propose the commands.  Raises EvaluationBlocked, KvError."""
-        latches: dict[Replica, Latch] = {}
+        latches: list[Latch] = []
         try:
-            for replica, keys in self._written:
+            for part in self._written:
                 # A refusal of the attempt takes the latch of its record too.
-                self.replica, latched = replica, keys if latches else (*keys, record_latch(self._request.meta.attempt))
-                if (latch := replica.latches.acquire_nowait(latched)) is None:
+                self.replica, latched = part.replica, part.keys if latches else (*part.keys, record_latch(self._request.meta.attempt))
+                if (latch := part.replica.latches.acquire_nowait(latched)) is None:
                     raise _Latched(latched)
-                latches[replica] = latch
-            return self._recorded() or self._evaluate(ts) or self._propose_all(ts, latches)
+                latches.append(latch)
+            return self._evaluate(ts) or self._propose_all(ts, latches)
         except IntentsFoundError as error:
             raise IntentConflict(error.intents, ts, is_write=False) from None
         except StorageError as error:
             raise self.replica.context.on_unreadable(self.replica.range_id, error) from error
         finally:
-            for replica, latch in latches.items():
+            for part, latch in zip(self._written, latches):
                 if latch.evaluated_ts is None:
-                    replica.latches.release(latch)
+                    part.replica.latches.release(latch)
 
-    def _recorded(self) -> CommitReply | None:
-        """Return the outcome of the attempt if it has one.  Raises KvError if it may not get a record (rules 8 and 15)."""
-        home, meta = self._parts[0][0], self._request.meta
-        home.require_writable()
+    def _evaluate(self, ts: Timestamp) -> CommitReply | BumpReply | None:
+        """Make the steps of rule 8 in all ranges.  Return None if the commit may be proposed."""
+        request, meta, home = self._request, self._request.meta, self._parts[0].replica
+        for part in self._parts:
+            part.replica.require_writable()
         home.require_keys(meta.anchor, meta.anchor)
         if len(self._written) > 1 and (meta.first_ts <= home.txn_state.low or home.txn_state.outcome(meta.attempt) is not None):
+            # It may not get a record (rule 15).
             raise KvError(Unavailable(f"the lease of range {home.range_id} began after the commit"))
-        return evaluate.recorded_outcome(home, meta)
-
-    def _evaluate(self, ts: Timestamp) -> BumpReply | None:
-        request, attempt = self._request, self._request.meta.attempt
-        newest: list[Timestamp] = []
+        if (recorded := evaluate.recorded_outcome(home, meta)) is not None:
+            return recorded
         existing: tuple[Replica, bytes] | None = None
-        for replica, part, keys in self._parts:
-            self.replica, newest_ts = replica, MIN_TIMESTAMP
-            replica.require_writable()
-            if keys:
-                replica.require_keys(keys[0], keys[-1])
-                bound, newest_ts, key = evaluate.bound_of_writes(replica, keys, part.writes, ts, attempt)
-                if bound or ts <= replica.machine.state.threshold:
-                    return BumpReply(max(bound, replica.machine.state.threshold))
-                existing = existing or (None if key is None else (replica, key))
-            newest.append(newest_ts)
-        for (replica, part, keys), newest_ts in zip(self._parts, newest):
-            self.replica = replica
-            self._check(part, keys, newest_ts, ts)
+        for part in self._written:
+            self.replica = replica = part.replica
+            replica.require_keys(part.keys[0], part.keys[-1])
+            bound, part.newest, key = evaluate.bound_of_writes(replica, part.keys, part.asked.writes, ts, meta.attempt)
+            if bound or ts <= replica.machine.state.threshold:
+                return BumpReply(max(bound, replica.machine.state.threshold))
+            existing = existing or (None if key is None else (replica, key))
+        for part in self._parts:
+            self.replica = part.replica
+            self._check(part.asked, part.newest, ts)
         if existing is not None:
             # The error tells the client that the key exists at this timestamp, which makes it a read.
             existing[0].cache.note_key(existing[1], ts, None)
             raise KvError(KeyExists(existing[1]))
         if request.deadline is not None and ts >= request.deadline:
             raise KvError(DeadlinePassed(ts))
-        for replica, part, keys in self._parts:
-            evaluate.require_unlocked(replica, attempt, keys, [write.value for write in part.writes])
-            if part.last_locked:
-                replica.require_keys(part.last_locked, part.last_locked)
+        for part in self._parts:
+            evaluate.require_unlocked(part.replica, meta.attempt, part.keys, part.values)
+            if part.asked.last_locked:
+                part.replica.require_keys(part.asked.last_locked, part.asked.last_locked)
         return None
 
-    def _check(self, part: CommitPart, keys: tuple[bytes, ...], newest_ts: Timestamp, ts: Timestamp) -> None:
-        """Refresh the checks of one range up to `ts` (rules 7, 36 and 38).  newest_ts: of the newest version of its written keys."""
-        replica, attempt, written = self.replica, self._request.meta.attempt, set(keys)
+    def _check(self, part: CommitPart, written: Mapping[bytes, Timestamp], ts: Timestamp) -> None:
+        """Refresh the checks of one range up to `ts` (rules 7, 36 and 38).  written: as `_Part.newest`."""
+        replica, attempt = self.replica, self._request.meta.attempt
         threshold = replica.machine.state.threshold
-        # Most checks are of written keys, whose newest versions have just been looked up.
-        unchanged_since = max(newest_ts, threshold)
-        points = [(point_span(key), low) for key, low in part.unchanged if low < unchanged_since or key not in written]
-        for span, low in (*points, *part.spans):
+        spans = []
+        for key, low in part.unchanged:
+            # Most checks are of written keys, whose newest versions have just been looked up.
+            if low < ts and not (threshold <= low and written.get(key, ts) <= low):
+                spans.append((point_span(key), low))
+        for span, low in (*spans, *part.spans):
             if low >= ts:
                 continue
             if low < threshold:
@@ -221,61 +252,57 @@ class _Commit:
             for found in replica.rows.changes(span, low, View(ts, attempt, replica.passable, replica.committed)):
                 if found is not None:
                     raise KvError(Conflict(*found))
-                self._steps_left -= 1
-                if self._steps_left < 0:
+                self._steps += 1
+                if self._steps > SEARCH_STEPS_MAX:
                     raise KvError(Unavailable("the spans of a commit are too long for one step"))
             replica.cache.note_span(span, ts, attempt)
-        if present := tuple([key for key, low in part.present if low < ts]):
+        if part.present and (present := tuple([key for key, low in part.present if low < ts])):
             values = evaluate.read(replica, ReadRequest(part.range_id, present, ts, attempt), ts).values
             if None in values:
                 raise KvError(Conflict(present[values.index(None)], ts))
 
-    def _propose_all(self, ts: Timestamp, latches: dict[Replica, Latch]) -> Waiter[Reply]:
+    def _propose_all(self, ts: Timestamp, latches: list[Latch]) -> Waiter[Reply]:
         answer: Waiter[Reply] = Waiter()
         applied = partial(self._applied, answer, ts)
-        for replica, part, keys in self._parts:
-            if not keys:
-                continue
+        for part, latch in zip(self._written, latches):
             try:
-                waiter = replica.propose(self._command(replica, part, keys, ts), latches[replica])
+                waiter = part.replica.propose(self._command(part, ts), latch)
             except KvError as error:
-                if replica is self._parts[0][0]:
+                if part is self._parts[0]:
                     raise
                 raise KvError(AmbiguousResult(str(error))) from error
-            latches[replica].evaluated_ts = ts
+            latch.evaluated_ts = ts
             waiter.when_settled(applied)
-            if replica.sample is not None:
-                replica.sample.note(part)
+            if part.replica.sample is not None:
+                part.replica.sample.note(part.asked)
         self.replica.context.committing.add(self._request.meta.attempt)
         return answer
 
-    def _command(
-        self, replica: Replica, part: CommitPart, keys: tuple[bytes, ...], ts: Timestamp
-    ) -> CommitCommand | StageCommand | PrewriteCommand:
-        meta, generation, term = self._request.meta, replica.descriptor.generation, replica.lease_term
-        values, closed = tuple([write.value for write in part.writes]), replica.newly_closed()
-        if replica is not self._parts[0][0]:
-            return PrewriteCommand(generation, term, meta, ts, keys, values, closed)
+    def _command(self, part: _Part, ts: Timestamp) -> CommitCommand | StageCommand | PrewriteCommand:
+        meta, replica = self._request.meta, part.replica
+        generation, term, closed = replica.machine.state.descriptor.generation, replica.lease_term, replica.newly_closed()
+        if part is not self._parts[0]:
+            return PrewriteCommand(generation, term, meta, ts, part.keys, part.values, closed)
         floor = evaluate.next_floor(replica, ts)
         if len(self._written) == 1:
-            return CommitCommand(generation, term, floor, meta.attempt, meta.first_ts, ts, keys, values, closed)
-        promised = (meta.anchor, *[key for _, some in self._written for key in some if key != meta.anchor])
-        return StageCommand(generation, term, meta, ts, promised, False, keys, values, closed, floor=floor)
+            return CommitCommand(generation, term, floor, meta.attempt, meta.first_ts, ts, part.keys, part.values, closed)
+        promised = (meta.anchor, *[key for each in self._written for key in each.keys if key != meta.anchor])
+        return StageCommand(generation, term, meta, ts, promised, False, part.keys, part.values, closed, floor=floor)
 
     def _applied(self, answer: Waiter[Reply], ts: Timestamp, result: Pending[Reply]) -> None:
         """Count an applied command.  With the last one the commit is certain (rule 14)."""
-        meta, reply = self._request.meta, result.peek()
+        meta, context, reply = self._request.meta, self.replica.context, result.peek()
         if type(reply) not in (CommitReply, PrewriteReply) and reply != RecordReply(TxnStatus.STAGING, ts):
-            self.replica.context.committing.discard(meta.attempt)
+            context.committing.discard(meta.attempt)
             answer.fail(AmbiguousResult(f"a command of a commit in range {self._request.range_id} may not be applied"))
             return
         self._left -= 1
         if self._left:
             return
-        self.replica.context.committing.discard(meta.attempt)
+        context.committing.discard(meta.attempt)
         if len(self._written) > 1:
-            self._cleanups.after_commit(meta, ts, self._written)
-        for replica, _, keys in self._parts:
-            if not keys:
-                replica.locks.release(meta.attempt, replica.context.clock.now())
+            self._cleanups.after_commit(meta, ts, [(part.replica, part.keys) for part in self._written])
+        for part in self._parts:
+            if not part.keys:
+                part.replica.locks.release(meta.attempt, context.clock.now())
         answer.settle(CommitReply(ts))

@@ -359,7 +359,7 @@ class RequestServer:
             if read_ts <= replica.closed_here:
                 self._context.late_commits.note(read_ts, self._context.timestamps.latest, self._context.clock.now())
             # If others have read there since, save the work of a first try.
-            elif not replica.cache.bound_of_all(sorted([write.key for write in request.writes]), read_ts, request.attempt):
+            elif not replica.cache.bound(sorted([write.key for write in request.writes]), read_ts, request.attempt):
                 early = msgspec.structs.replace(request, ts=read_ts, reads=(), has_other_reads=True)
                 reply = await self._commit_writes(replica, early)
                 if not isinstance(reply, BumpReply):

@@ -14,6 +14,7 @@ import heapq
 
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, after
+from dsdb.storage.versions import Intent
 
 UNKNOWN = -1
 """Stands for the number of intents while some may be unknown."""
@@ -21,6 +22,8 @@ POPS_AT_DROP = 2
 """Stale heap entries removed with each resolved intent.  It exceeds one, so that they do not pile up."""
 HEAP_SLACK = 64
 """Stale entries that the heap may have in addition to the number of open intents."""
+KEPT_MAX, KEPT_BYTES_MAX = 2_048, 1_024
+"""Intents of small commits that a range keeps whole, and the size of their values."""
 FEW = 256
 """Looking through so many intents costs about as much as the beginning of a scan."""
 
@@ -34,34 +37,41 @@ class OpenIntents:
         """Key → timestamp of its intent."""
         self._by_ts: list[tuple[Timestamp, bytes]] = []
         """A heap with the entries of `_at`, and with stale ones."""
+        self.kept: dict[bytes, Intent] = {}
+        """Some of the intents, as the engine has them.  They are resolved within a second, and need not be read for that."""
 
     @property
     def count(self) -> int:
         """The number of intents, or UNKNOWN."""
         return len(self._at) if self.is_complete else UNKNOWN
 
-    def lay(self, key: bytes, ts: Timestamp) -> None:
+    def lay(self, key: bytes, ts: Timestamp, intent: Intent | None = None) -> None:
         """Add an intent, which replaces an earlier one on the same key."""
+        if intent is not None and not intent.sequence and len(self.kept) < KEPT_MAX and len(intent.value or b"") <= KEPT_BYTES_MAX:
+            self.kept[key] = intent
+        else:
+            self.kept.pop(key, None)
         if self._at.get(key) != ts:
             self._at[key] = ts
             heapq.heappush(self._by_ts, (ts, key))
             if len(self._by_ts) > 2 * len(self._at) + HEAP_SLACK:
                 self._by_ts = sorted([(at, of) for of, at in self._at.items()])
 
-    def drop(self, key: bytes) -> None:
-        """Remove a resolved intent."""
-        if self._at.pop(key, None) is None:
-            return
+    def drop(self, *keys: bytes) -> None:
+        """Remove resolved intents."""
+        for key in keys:
+            self._at.pop(key, None)
+            self.kept.pop(key, None)
         if not self._at:
             self._by_ts.clear()
         # Remove a few stale entries at a time, so that a hundred thousand of them never hold up one call.
-        for _ in range(POPS_AT_DROP):
-            if self._is_top_stale():
-                heapq.heappop(self._by_ts)
+        self._pop_stale(POPS_AT_DROP * len(keys))
 
-    def _is_top_stale(self) -> bool:
+    def _pop_stale(self, count_max: int) -> None:
         heap = self._by_ts
-        return bool(heap) and self._at.get(heap[0][1]) != heap[0][0]
+        while count_max and heap and self._at.get(heap[0][1]) != heap[0][0]:
+            heapq.heappop(heap)
+            count_max -= 1
 
     def oldest_ts(self) -> Timestamp:
         """Return the lowest possible timestamp of an intent, or MAX_TIMESTAMP if there is none."""
@@ -72,8 +82,7 @@ class OpenIntents:
 
     def oldest(self) -> tuple[Timestamp, bytes] | None:
         """Return the timestamp and key of the oldest known intent, or None."""
-        while self._is_top_stale():
-            heapq.heappop(self._by_ts)
+        self._pop_stale(len(self._by_ts))
         return self._by_ts[0] if self._by_ts else None
 
     def few_in(self, span: Span) -> list[bytes] | None:
@@ -85,8 +94,7 @@ class OpenIntents:
 
     def clear(self, span: Span) -> None:
         """Remove all intents in a span."""
-        for key in [key for key in self._at if span.contains(key)]:
-            self.drop(key)
+        self.drop(*filter(span.contains, self._at))
 
     def hand_over(self, start: bytes) -> "OpenIntents":
         """Move the intents at or above a key to a new set, for the right side of a split."""

@@ -233,12 +233,13 @@ class StateMachine:
         """Return the reason why a command has no effect, as far as its header tells."""
         if command.lease_term != term:
             return other_term(command.lease_term, term)
-        if merging.stops(self.state, command):
+        if self.state.merge is not None and merging.stops(self.state, command):
             return self._frozen()
+        descriptor = self.state.descriptor
         if isinstance(command, INTENT_COMMANDS) and not isinstance(command, RemoveRecordsCommand):
-            keys = keys_of(command) if command.generation != self.descriptor.generation else ()
-            if keys and not (self.descriptor.start_key <= min(keys) and max(keys) < self.descriptor.end_key):
-                return RangeKeyMismatch((self.descriptor,))
+            keys = keys_of(command) if command.generation != descriptor.generation else ()
+            if keys and not (descriptor.start_key <= min(keys) and max(keys) < descriptor.end_key):
+                return RangeKeyMismatch((descriptor,))
         return None
 
     def _apply_other(self, batch: WriteBatch, index: int, command: OtherCommand) -> Result:
@@ -393,20 +394,10 @@ class StateMachine:
         descriptor = self.state.descriptor
         if command.generation != descriptor.generation and not (descriptor.start_key <= keys[0] and keys[-1] < descriptor.end_key):
             return RangeKeyMismatch((descriptor,)), 0
-        size = 0
-        put = mvcc.put
-        values = command.values
-        if done:
-            size = sum(map(len, keys[:done])) + 9 * done + sum([len(value) for value in values[:done] if value is not None])
-            keys, values = keys[done:], values[done:]
-        for key, value in zip(keys, values):
-            put(batch, key, ts, value)
-            size += len(key) + 9
-            if value is not None:
-                size += len(value)
+        mvcc.put_many(batch, keys[done:], ts, command.values[done:])
         self._record(batch, command.attempt, Outcome(command.first_ts, ts))
-        self.writes += len(command.keys)
-        return CommitReply(ts), size
+        self.writes += len(keys)
+        return CommitReply(ts), _version_bytes(keys, command.values)
 
     def _apply_refuse(self, batch: WriteBatch, command: RefuseCommand) -> Result:
         recorded = self.outcomes.get(command.attempt)
@@ -473,11 +464,12 @@ class StateMachine:
             if record is not None and record.ts == item.commit_ts and record.status is not TxnStatus.ABORTED:
                 self._put_record(batch, item.attempt, msgspec.structs.replace(record, status=TxnStatus.COMMITTED))
                 items.append(item)
-        start, end = self.descriptor.span
+        start, end = self.state.descriptor.start_key, self.state.descriptor.end_key
         for item in items:
-            if grown := self._resolve(batch, item.attempt, tuple([key for key in item.keys if start <= key < end]), item.commit_ts):
+            if grown := self._resolve(batch, item.attempt, [key for key in item.keys if start <= key < end], item.commit_ts):
                 self._shrink(-grown)
-        self._remove_records(batch, cleanup.removed)
+        if cleanup.removed:
+            self._remove_records(batch, cleanup.removed)
 
     def _remove_records(self, batch: WriteBatch, attempts: Sequence[AttemptId]) -> None:
         for attempt in attempts:
@@ -490,7 +482,8 @@ class StateMachine:
 
     def _apply_prewrite(self, batch: WriteBatch, command: PrewriteCommand) -> tuple[Result, int]:
         meta, ts, older = command.meta, command.ts, dict(command.older)
-        self.provisional.take_back(batch, meta.attempt, command.replaced)
+        if command.replaced:
+            self.provisional.take_back(batch, meta.attempt, command.replaced)
         return PrewriteReply(ts), self._lay(batch, meta, ts, command.keys, command.values, command.sequence, older, command.nothing)
 
     def _lay(
@@ -505,7 +498,6 @@ class StateMachine:
         nothing: Sequence[int] = (),
     ) -> int:
         """Put intents into the batch.  Returns by how many bytes the range has grown."""
-        size = 0
         attempt, anchor, first_ts, start_ts = meta.attempt, meta.anchor, meta.first_ts, meta.start_ts
         for at, (key, value) in enumerate(zip(keys, values)):
             is_rolled_back = bool(nothing) and at in nothing
@@ -513,9 +505,8 @@ class StateMachine:
             intent = mvcc.Intent(attempt, anchor, first_ts, ts, sequence, value, start_ts, is_rolled_back, kept)
             mvcc.put_intent(batch, key, intent)
             self._unwritten[key] = intent
-            self.intents.lay(key, ts)
-            size += _version_bytes(key, value)
-        return size
+            self.intents.lay(key, ts, intent)
+        return _version_bytes(keys, values)
 
     def _apply_begin(self, batch: WriteBatch, command: BeginTxnCommand) -> RecordReply:
         meta = command.meta
@@ -566,19 +557,21 @@ class StateMachine:
                     self.voided_spans.append((block.span, item.commit_ts))
         return size
 
-    def _resolve(self, batch: WriteBatch, attempt: AttemptId, keys: tuple[bytes, ...], commit_ts: Timestamp | None) -> int:
+    def _resolve(self, batch: WriteBatch, attempt: AttemptId, keys: Sequence[bytes], commit_ts: Timestamp | None) -> int:
         """Resolve intents.  Returns by how many bytes the range has grown, which is negative for writes that are rolled back."""
-        size = 0
+        size, resolved, unwritten, kept = 0, [], self._unwritten, self.intents.kept
         for key in keys:
-            intent = mvcc.resolve_intent(self._engine, batch, key, attempt, commit_ts, self._unwritten)
-            self.writes += 1
-            if intent is not None:
-                self._unwritten[key] = None
-                self.intents.drop(key)
-            if intent is not None and (commit_ts is None or intent.ts > commit_ts or intent.is_rolled_back):
-                size -= _version_bytes(key, intent.value)
-            if intent is not None and intent.is_rolled_back and commit_ts is not None:
+            intent = mvcc.resolve_intent(self._engine, batch, key, attempt, commit_ts, unwritten if key in unwritten else kept)
+            if intent is None:
+                continue
+            unwritten[key] = None
+            resolved.append(key)
+            if commit_ts is None or intent.ts > commit_ts or intent.is_rolled_back:
+                size -= _version_bytes((key,), (intent.value,))
+            if intent.is_rolled_back and commit_ts is not None:
                 self.voided.append((key, commit_ts))
+        self.intents.drop(*resolved)
+        self.writes += len(keys)
         if size:
             batch.note_freed(Family.DELTA, min(keys), max(keys) + b"\xff", -size)
         return size
@@ -603,8 +596,8 @@ class StateMachine:
         return moved
 
 
-def _version_bytes(key: bytes, value: bytes | None) -> int:
-    return len(key) + 9 + (0 if value is None else len(value))
+def _version_bytes(keys: Sequence[bytes], values: Sequence[bytes | None]) -> int:
+    return sum(map(len, keys)) + 9 * len(keys) + sum(map(len, filter(None, values)))
 
 
 def other_term(lease_term: int, term: int) -> KvErrorDetail:

@@ -10,7 +10,9 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
+
+import msgspec
 
 from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.ids import AttemptId
@@ -28,7 +30,7 @@ _FEW_KEYS = 512
 K = TypeVar("K", bytes, Span)
 
 
-class Check(NamedTuple):
+class Check(msgspec.Struct, frozen=True, gc=False):
     """low: the timestamp of the read; sequence: of the transaction's writes at that time, for rollbacks to savepoints."""
 
     low: Timestamp
@@ -37,19 +39,16 @@ class Check(NamedTuple):
     """A constraint has found the key absent, under a lock.  Writing it then depends on no older read."""
 
 
-class Checks:
+class Checks(msgspec.Struct, eq=False):
     """The checks of one attempt.  Each table is in the order in which its entries were added."""
 
-    __slots__ = ("keys", "oldest", "packed", "present", "spans")
-
-    def __init__(self) -> None:
-        self.keys: dict[bytes, Check] = {}
-        self.spans: dict[Span, Check] = {}
-        self.present: dict[bytes, Check] = {}
-        self.packed: list[tuple[PackedKeys, Check]] = []
-        """Keys that large queries have locked.  They stay here when they are flushed."""
-        self.oldest = MAX_TIMESTAMP
-        """No low lies below it."""
+    keys: dict[bytes, Check] = {}
+    spans: dict[Span, Check] = {}
+    present: dict[bytes, Check] = {}
+    packed: list[tuple[PackedKeys, Check]] = []
+    """Keys that large queries have locked.  They stay here when they are flushed."""
+    oldest: Timestamp = MAX_TIMESTAMP
+    """No low lies below it."""
 
     def add_keys(self, keys: Iterable[bytes], check: Check) -> None:
         """Add keys that must stay unchanged."""
@@ -66,10 +65,12 @@ class Checks:
 
     def add_reads(self, reads: ReadSpans, check: Check) -> None:
         """Add all reads of a read snapshot."""
-        spans = reads.merged()
-        self._add(self.keys, [span.start for span in spans if span.end == key_after(span.start)], check)
-        self._add(self.spans, [span for span in spans if span.end != key_after(span.start)], check)
-        self._add(self.present, sorted(reads.present), check)
+        keys, spans = reads.keys_and_spans()
+        self._add(self.keys, keys, check)
+        if spans:
+            self._add(self.spans, spans, check)
+        if reads.present:
+            self._add(self.present, sorted(reads.present), check)
 
     def _add(self, table: dict[K, Check], items: Iterable[K], check: Check) -> None:
         for item in items:

@@ -11,11 +11,15 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from itertools import groupby
+from operator import itemgetter
+
+import msgspec
 
 from dsdb.kv.ids import AttemptId
 from dsdb.sql.ports.transactions import Isolation, LockStrength
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
-from dsdb.txn.buffer import WriteBuffer
+from dsdb.txn.buffer import WriteBuffer, sequence_of
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.isolation.checks import Check, Checks
 from dsdb.txn.isolation.read_snapshot import CACHED_BYTES_MAX, CACHED_KEYS_MAX, ReadSnapshot
@@ -25,46 +29,30 @@ LATEST_AGE_MAX_S = 0.1
 """If the last read is older, checks are refreshed up to a fresh timestamp, at which the commit is less likely to be bumped."""
 
 
-class WeakLevel:
+class WeakLevel(msgspec.Struct, eq=False):
     """One for each attempt below SERIALIZABLE."""
 
-    __slots__ = (
-        "_buffer",
-        "_latest_at_s",
-        "_noted_to",
-        "borrowed",
-        "checked",
-        "checks",
-        "held",
-        "isolation",
-        "latest",
-        "may_borrow",
-        "outer",
-        "statement",
-    )
-
-    def __init__(self, isolation: Isolation, statement: ReadSnapshot, buffer: WriteBuffer) -> None:
-        self.isolation = isolation
-        self.statement = statement
-        """The snapshot of plain reads.  Under REPEATABLE READ all statements share it."""
-        self.outer: list[ReadSnapshot] = []
-        """The snapshots of the statements around a nested one, the outermost first."""
-        self.checked: list[ReadSnapshot] = []
-        """The snapshots of checked reads in progress, the innermost last."""
-        self.checks = Checks()
-        self._buffer = buffer
-        self._noted_to = 0
-        """Writes up to this sequence are among the checks, unless their statement has read nothing."""
-        self.latest: Timestamp | None = None
-        """The highest timestamp of any read."""
-        self._latest_at_s = 0.0
-        """Time at which it was taken, by this node's clock."""
-        self.held: dict[bytes, tuple[LockStrength, bytes | None]] = {}
-        """The latest locked reads, which later statements need not repeat: their checks fail the commit if they no longer hold."""
-        self.may_borrow = False
-        """Locked reads may do without a timestamp (rule 53).  A statement outside a block gains nothing: its commit needs one."""
-        self.borrowed = MIN_TIMESTAMP
-        """The highest low of such a read.  The commit must lie above it."""
+    isolation: Isolation
+    statement: ReadSnapshot
+    """The snapshot of plain reads.  Under REPEATABLE READ all statements share it."""
+    _buffer: WriteBuffer
+    outer: list[ReadSnapshot] = []
+    """The snapshots of the statements around a nested one, the outermost first."""
+    checked: list[ReadSnapshot] = []
+    """The snapshots of checked reads in progress, the innermost last."""
+    checks: Checks = msgspec.field(default_factory=Checks)
+    _noted_to: int = 0
+    """Writes up to this sequence are among the checks, unless their statement has read nothing."""
+    latest: Timestamp | None = None
+    """The highest timestamp of any read."""
+    _latest_at_s: float = 0.0
+    """Time at which it was taken, by this node's clock."""
+    held: dict[bytes, tuple[LockStrength, bytes | None]] = {}
+    """The latest locked reads, which later statements need not repeat: their checks fail the commit if they no longer hold."""
+    may_borrow: bool = False
+    """Locked reads may do without a timestamp (rule 53).  A statement outside a block gains nothing: its commit needs one."""
+    borrowed: Timestamp = MIN_TIMESTAMP
+    """The highest low of such a read.  The commit must lie above it."""
 
     @property
     def oldest(self) -> Timestamp | None:
@@ -82,15 +70,11 @@ class WeakLevel:
 
     def note_writes(self) -> None:
         """Add the keys that were written since the last call to the checks, from the statement's timestamp."""
-        written, low = self._buffer.written_after(self._noted_to), self.statement.ts
-        if written:
+        if written := self._buffer.written_after(self._noted_to):
             self._noted_to = self._buffer.savepoint()
-        if low is not None:
-            by_sequence: dict[int, list[bytes]] = {}
-            for key, sequence in written:
-                by_sequence.setdefault(sequence, []).append(key)
-            for sequence, keys in by_sequence.items():
-                self.checks.add_keys(keys, Check(low, sequence))
+            if (low := self.statement.ts) is not None:
+                for sequence, entries in groupby(written, sequence_of):
+                    self.checks.add_keys(map(itemgetter(0), entries), Check(low, sequence))
 
     def note_locked(self, keys: Sequence[bytes], values: Sequence[bytes | None], ts: Timestamp, snapshot: ReadSnapshot | None) -> None:
         """Add a locked read at `ts` to the checks.  snapshot: in which it was made; None for an existence check."""
@@ -98,10 +82,12 @@ class WeakLevel:
         if snapshot is self.statement:
             self.checks.add_keys(keys, check)
             return
-        present = [key for key, value in zip(keys, values) if value is not None]
-        absent = [key for key, value in zip(keys, values) if value is None]
-        (self.checks.add_present if snapshot is None else self.checks.add_keys)(present, check)
-        self.checks.add_keys(absent, check._replace(is_vacancy=snapshot is not None))
+        if None in values:
+            self.checks.add_keys(
+                [key for key, value in zip(keys, values) if value is None], Check(ts, check.sequence, snapshot is not None)
+            )
+            keys = [key for key, value in zip(keys, values) if value is not None]
+        (self.checks.add_present if snapshot is None else self.checks.add_keys)(keys, check)
 
     def note_held(self, keys: Sequence[bytes], values: Sequence[bytes | None], strength: LockStrength) -> None:
         """Remember locked reads."""

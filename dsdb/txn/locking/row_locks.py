@@ -22,7 +22,7 @@ import math
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from functools import partial
-from itertools import takewhile
+from itertools import filterfalse, takewhile
 
 import trio
 from msgspec.structs import replace
@@ -116,14 +116,14 @@ class LockHeartbeats:
         """Send no more heartbeats for a record."""
         self._records.pop(attempt, None)
 
-    def end(self, locks: "TxnLocks", keys: list[bytes]) -> dict[bytes, trio.Event]:
+    def end(self, locks: "TxnLocks", keys: Sequence[bytes]) -> dict[bytes, trio.Event]:
         """Stop heartbeats, and release the locks in the ranges of some keys: at once where this node leads, else in the background.
 
         Return, for the keys of the latter ranges, an event that is set at the end.
         """
         attempt, later = locks.attempt, {}
         self._open.pop(attempt, None)
-        if (rest := self._unlock_locally(attempt, keys)) and self._nursery is not None:
+        if keys and (rest := self._unlock_locally(attempt, keys)) and self._nursery is not None:
             for key in rest:
                 self._ended.setdefault(key, []).append(attempt)
                 later[key] = self._released
@@ -441,7 +441,7 @@ class TxnLocks:
 
     def keys_besides(self, written: Container[bytes]) -> list[bytes]:
         """Return the noted keys (ascending) that are not written.  The outcome of a commit follows only written keys through a split."""
-        return sorted([key for key in set(self.keys).union(*self._noted) if key not in written])
+        return sorted(filterfalse(written.__contains__, set(self.keys).union(*self._noted)))
 
     async def _ask(self, request: LockedReadRequest, timeout_s: float | None) -> Reply:
         router, key = self._sender.router, request.keys[0]
@@ -512,15 +512,21 @@ class TxnLocks:
         if answer is None or answer.peek() is None:
             self._heartbeats.unlock_after(self.attempt, keys, None)
 
-    def end(self, written: Sequence[bytes] = ()) -> None:
-        """Release all locks, except in the ranges of `written` keys (ascending), where the outcome of the attempt releases them."""
+    def keys_outside(self, written: Collection[bytes]) -> list[bytes]:
+        """Return the noted keys (ascending) outside the ranges of some written keys."""
+        router = self._sender.router
+        written_keys = sorted(written)
+        return [
+            key for key in self.keys_besides(written) if (entry := router.cache.lookup(key)) is None or not entry.keys_among(written_keys)
+        ]
+
+    def end(self, unreleased: Sequence[bytes] | None = None) -> None:
+        """Release all locks.  unreleased: after a commit, the noted keys (ascending) whose locks its outcome does not release."""
         if not self.keys:
             return
-        lookup = self._sender.router.cache.lookup
-        ended = {id(entry) for key in written if (entry := lookup(key)) is not None}
-        kept = [key for key in self.noted_keys() if id(lookup(key)) not in ended]
+        keys = self.noted_keys() if unreleased is None else unreleased
         self.keys, self._noted, self.granted = [], [], {}
-        for key, released in self._heartbeats.end(self, kept).items():
+        for key, released in self._heartbeats.end(self, keys).items():
             # A write shall not take longer because its foreign keys have locked parents.
-            if released not in self._unlocking and (not written or any(start <= key < end for start, end in self._strong)):
+            if released not in self._unlocking and (unreleased is None or any(start <= key < end for start, end in self._strong)):
                 self._unlocking.append(released)

@@ -89,8 +89,8 @@ def test_modes_conflict_as_in_postgresql_and_writes_as_their_modes(held: LockMod
         found += "#" if ask(locks, 2, b"a", mode=mode, wait=LockWait.NOWAIT).state is ClaimState.REFUSED else "."
         locks.release(attempt(2), 0)
     assert found == CONFLICTS[held.name]
-    assert "".join("#" if locks.first_locked(attempt(2), [b"a"], [value]) else "." for value in (b"put", None)) == found[2:]
-    assert locks.first_locked(attempt(1), [b"a"], [None]) is None
+    assert "".join("#" if locks.locked_keys(attempt(2), [b"a"], [value]) else "." for value in (b"put", None)) == found[2:]
+    assert locks.locked_keys(attempt(1), [b"a"], [None]) == []
 
 
 def test_later_sharers_wait_behind_a_writer_and_then_go_together() -> None:

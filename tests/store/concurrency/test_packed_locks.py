@@ -23,7 +23,7 @@ def table_with_packs(mode: LockMode = LockMode.UPDATE, bytes_max: int = 10_000) 
 
 def locked(table: LockTable) -> list[bytes]:
     keys = [b"k%03d" % number for number in range(400)]
-    return list(table.locked_keys(OTHER, keys, [b""] * len(keys)))
+    return table.locked_keys(OTHER, keys, [b""] * len(keys))
 
 
 def test_only_the_packed_keys_are_locked_and_only_against_their_conflicts() -> None:

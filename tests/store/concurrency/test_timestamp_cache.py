@@ -9,7 +9,8 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.timestamp_cache import Reading, TimestampCache
 
 KEYS = [b"%c" % letter for letter in b"abcdefghij"]
-attempts = st.sampled_from([AttemptId(b"x"), AttemptId(b"y"), None])
+ATTEMPTS = [AttemptId(b"x"), AttemptId(b"y")]
+attempts = st.sampled_from([*ATTEMPTS, None])
 reads = st.lists(
     st.tuples(st.integers(0, 8), st.integers(0, 4), st.integers(1, 12).map(Timestamp), attempts),
     max_size=40,
@@ -42,12 +43,18 @@ def play(cache: TimestampCache, steps: list[tuple[int, int, Timestamp, AttemptId
     return model
 
 
+def reading(cache: TimestampCache, key: bytes) -> tuple[Timestamp, AttemptId | None]:
+    """Return the newest read of a key, as writers find it."""
+    ts = cache.bound([key], Timestamp(0), AttemptId(b"nobody"))
+    return ts, next((attempt for attempt in ATTEMPTS if ts and not cache.bound([key], ts, attempt)), None)
+
+
 @given(reads)
 def test_it_remembers_exactly(steps: list[tuple[int, int, Timestamp, AttemptId | None]]) -> None:
     cache = TimestampCache(points_max=1000, spans_max=1000)
     model = play(cache, steps)
     for key in KEYS:
-        assert cache.reading(key) == model.reads.get(key, (0, None))
+        assert reading(cache, key) == model.reads.get(key, (0, None))
 
 
 @given(reads)
@@ -57,7 +64,7 @@ def test_it_never_forgets_when_it_overflows(steps: list[tuple[int, int, Timestam
     assert len(cache) <= 2 * 2 + 1 + 3 + 2
     for key in KEYS:
         expected = model.reads.get(key, (Timestamp(0), None))
-        found = cache.reading(key)
+        found = reading(cache, key)
         assert found[0] >= expected[0]
         if found[0] == expected[0]:
             assert found[1] is None or found[1] == expected[1]
@@ -68,13 +75,13 @@ def test_only_the_reader_may_write_at_its_timestamp() -> None:
     mine, other = AttemptId(b"m"), AttemptId(b"o")
     cache.raise_low(Timestamp(3))
     cache.note_key(b"k", Timestamp(5), mine)
-    assert cache.bound(b"k", Timestamp(5), mine) == 0
-    assert cache.bound(b"k", Timestamp(5), other) == 5
-    assert cache.bound(b"k", Timestamp(4), mine) == 5
-    assert cache.bound(b"j", Timestamp(3), mine) == 3
-    assert cache.bound(b"j", Timestamp(4), mine) == 0
+    assert cache.bound([b"k"], Timestamp(5), mine) == 0
+    assert cache.bound([b"k"], Timestamp(5), other) == 5
+    assert cache.bound([b"k"], Timestamp(4), mine) == 5
+    assert cache.bound([b"j"], Timestamp(3), mine) == 3
+    assert cache.bound([b"j"], Timestamp(4), mine) == 0
     cache.note_key(b"k", Timestamp(5), other)
-    assert cache.bound(b"k", Timestamp(5), mine) == 5
+    assert cache.bound([b"k"], Timestamp(5), mine) == 5
 
 
 @given(reads, st.sets(st.sampled_from(KEYS), min_size=1), st.integers(0, 13), st.booleans())
@@ -85,5 +92,5 @@ def test_the_bound_of_many_keys_is_the_highest_of_theirs(
     play(cache, steps)
     ordered = sorted(keys)
     for attempt in (AttemptId(b"x"), AttemptId(b"z")):
-        expected = max(cache.bound(key, Timestamp(ts), attempt) for key in ordered)
-        assert cache.bound_of_all(ordered, Timestamp(ts), attempt) == expected
+        expected = max(cache.bound([key], Timestamp(ts), attempt) for key in ordered)
+        assert cache.bound(ordered, Timestamp(ts), attempt) == expected
