@@ -8,14 +8,11 @@ from collections.abc import Sequence
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.trees import Fact, Flag
-from dsdb.sql.types.sql_type import SqlType
 
 VARIABLE = Fact[tuple[int | Scalar, str]]("variable")
 """For a name that may be a variable: the number of its parameter or its bound value, and the rule for conflicts with columns."""
 FIELD_PLACE = Fact[int]("field place")
 """The place of a field that `*` stands for, because another field may have the same name."""
-KNOWN_TYPE = Fact[SqlType]("known type")
-"""The user-defined type that a name means, whatever the search_path is."""
 KEEPS_OIDS = Flag("keeps oids")
 """The rows of the query do not go to a client, so its columns of regclass and the like keep their types."""
 SHOWS_HIDDEN = Flag("shows hidden")

@@ -324,7 +324,7 @@ def _render_ordered_set(node: AggregateCall, clause: str) -> str:
     chosen = OrderedValues(value, _sort_key(item.value, value), item.direction, item.value.type, clause)
     if given is not None and is_constant(given) and isinstance(fractions := constant_of(given), tuple | ShapedArray):
         return engine_percentiles(node.name, fractions, chosen, node.type)
-    if given is not None and not is_fixed(given) and not item.value.type.is_array:
+    if given is not None and not is_fixed(given):
         return python_percentiles(node.name, render(given), chosen, node.type)
     with large_values_in_text():
         return engine_ordered_set(node.name, "" if given is None else render(given), chosen)

@@ -18,7 +18,7 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.casts import engine_type
 from dsdb.sql.duckdb.large_values import engine_tables
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
-from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.functions.sort_keys import engine_equality_key, engine_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.relational import (
     Block,
@@ -72,10 +72,7 @@ class QueryPrinter(NamedTuple):
 
     def order(self, keys: Sequence[SortKey]) -> str:
         """Print the elements of an ORDER BY."""
-        return ", ".join([f"{self._key(key.value)} {key.direction}" for key in keys])
-
-    def _key(self, value: Scalar) -> str:
-        return engine_sort_key(self.value(value), value.type)
+        return ", ".join([f"{engine_sort_key(self.value(key.value), key.value.type)} {key.direction}" for key in keys])
 
     def _common_table(self, cte: CommonTable) -> str:
         return f"{_alias(cte)} AS {_MATERIALIZED[cte.is_materialized]}({self.query(cte.query)})"
@@ -85,7 +82,10 @@ class QueryPrinter(NamedTuple):
         parts = ["SELECT DISTINCT" if select.is_distinct else "SELECT"]
         if select.distinct_on:
             # The engine refuses a bare literal here, and all constants make the same groups.
-            parts.append(f"ON ({', '.join(['CAST(0 AS INTEGER)' if is_constant(key) else self._key(key) for key in select.distinct_on])})")
+            keys = [
+                "CAST(0 AS INTEGER)" if is_constant(key) else engine_equality_key(self.value(key), key.type) for key in select.distinct_on
+            ]
+            parts.append(f"ON ({', '.join(keys)})")
         parts.append(self._block(select, [f"{self.value(value)} AS {name}" for name, value in select.outputs]))
         clauses = {
             "WHERE": select.where and self.condition(select.where),

@@ -15,7 +15,7 @@ _MODULES = """
     times.to_char vectors.arithmetic vectors.distances arrays.building arrays.subscripts arrays.search arrays.texts times.timetz domains
     extensions.accents extensions.citext extensions.digests extensions.hstore extensions.ltree extensions.uuids network ranges.operations
     sessions.catalog_functions sessions.effects sessions.log_positions sessions.routines sessions.object_functions row_ids draws
-    numbers.special uuid_versions extensions.fuzzy_strings formats rows.documents
+    numbers.special uuid_versions extensions.fuzzy_strings formats rows.documents input_checks
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""
 for _module in _MODULES.split():

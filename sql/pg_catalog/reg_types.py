@@ -12,7 +12,6 @@ from typing import cast
 
 from dsdb.sql.bind.definitions.operators import is_visible
 from dsdb.sql.bind.definitions.routines import signature_in
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
@@ -43,6 +42,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.search.dictionaries import DICTIONARIES, dictionary_named
 from dsdb.sql.parse.parser import parse_type
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.pg_catalog.catalog_view import USER_OID, CatalogView, find_composite, relation_oid, short_name
 from dsdb.sql.text.names import checked_name_parts, name_parts, quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, DEFAULT_OID, built_in_collations, built_in_oid

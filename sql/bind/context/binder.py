@@ -23,7 +23,6 @@ from dsdb.sql.bind.scalars.collations import in_locale
 from dsdb.sql.bind.scalars.domains import checking_domains
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.stored.reading import stored_tree, view_query
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.statement import bind_writing
 from dsdb.sql.catalog.catalog import Catalog
@@ -43,6 +42,7 @@ from dsdb.sql.ir.scalars import TESTED, ParameterTypes, Scalar
 from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.array_format import text_of_items

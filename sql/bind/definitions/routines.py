@@ -18,7 +18,6 @@ from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.routines.polymorphism import COMPATIBLE_RANGES, SIMPLE_RANGES, is_polymorphic
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineArgument, RoutineDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import (
@@ -39,6 +38,7 @@ from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, Typ
 from dsdb.sql.parse.parser import parse_part
 from dsdb.sql.parse.schema.routines import CreateRoutineStatement
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
 
 ARGUMENTS_MAX = 100

@@ -27,7 +27,6 @@ from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import exact_text, parse_query
 from dsdb.sql.bind.stored.reading import body_statements, reference_of, with_current_types
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
-from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.bind.writes.statement import bind_writing
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
@@ -37,6 +36,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.trees import copy_of, find_all
+from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 from dsdb.sql.types.sql_type import REGCLASS
 

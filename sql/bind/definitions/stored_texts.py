@@ -22,6 +22,7 @@ from dsdb.sql.bind.queries.output_names import UNNAMED
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import NamedTable
 from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.bind.scalars.domains import checking_domains
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.notes import Notes, noting
@@ -29,7 +30,6 @@ from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, resolv
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.bind.stored.routine_names import put_operator_id, put_routine_id
-from dsdb.sql.bind.type_names import built_in_type, type_node
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
@@ -45,6 +45,7 @@ from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
 from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.trees import START, copy_of, without_positions
+from dsdb.sql.parse.type_names import built_in_type, type_node
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG
@@ -190,8 +191,10 @@ def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str
         return text if is_digits(text) or text == "-" else _object_text(text, type_, names)
     if type_.is_text or type_ != type_.shown or (now is None and clock_word(text) is not None):
         return text
-    value = compile_scalar(bind_scalar(exp.Literal.string(text), QueryScope((), ()), BindContext(), expected=type_), {})((), (now, 0))
-    return format_text(value, type_)
+    # Each use of the stored text checks the domains in the value, whose constraints may call routines.
+    with checking_domains(None):
+        bound = bind_scalar(exp.Literal.string(text), QueryScope((), ()), BindContext(), expected=type_)
+    return format_text(compile_scalar(bound, {})((), (now, 0)), type_)
 
 
 def _object_text(text: str, type_: SqlType, names: Names) -> str:

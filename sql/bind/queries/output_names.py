@@ -3,8 +3,8 @@
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.ir.scalars import Call, Scalar
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, DEFINITIONS, NUMERIC, TypeName
 

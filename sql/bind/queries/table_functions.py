@@ -41,7 +41,6 @@ from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call, inlining,
 from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES, PG_CATALOG
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
@@ -49,6 +48,7 @@ from dsdb.sql.ir.relational import Select, outputs_of
 from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, case_of, column, constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.sql_type import BIGINT, INT, RECORD, UNKNOWN, VOID, SqlType, row_of
 
 _TO_RECORDS = frozenset({name.replace("populate", "to") for name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS)})

@@ -34,7 +34,6 @@ from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, ch
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting, with_clock
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
-from dsdb.sql.bind.type_names import type_of_function
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, is_aggregate_name, is_window_name
@@ -51,6 +50,7 @@ from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS, JsonCall
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find
+from dsdb.sql.parse.type_names import type_of_function
 from dsdb.sql.text.characters import ascii_lower, is_digits
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.builtin.timetz import TIMETZ

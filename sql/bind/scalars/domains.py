@@ -66,8 +66,8 @@ _checking: ContextVar[tuple[int, ...]] = ContextVar("domains whose constraints a
 
 
 @contextmanager
-def checking_domains(binder: DomainBinder) -> Iterator[None]:
-    """Make conversions to domains check their constraints."""
+def checking_domains(binder: DomainBinder | None) -> Iterator[None]:
+    """Make conversions to domains check their constraints; with None, make them check nothing."""
     token = _binder.set(binder)
     try:
         yield

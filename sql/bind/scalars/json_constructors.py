@@ -20,7 +20,6 @@ from dsdb.sql.bind.scalars.json_building import aggregate_pieces, joined, key_of
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.stored.notes import note_since
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.json.constructors import ITEM, VALUE
@@ -36,6 +35,7 @@ from dsdb.sql.parse.dialect.json_nodes import (
 )
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.sql_type import BOOL, BYTEA, JSON, JSONB, TEXT, SqlType
 
 GATHERING_AGGREGATES = frozenset(

@@ -13,7 +13,6 @@ from dsdb.sql.bind.scalars.database_order import database_order
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.search_configurations import refuse_own_configuration
 from dsdb.sql.bind.scalars.session_formats import clock_reading, zone_field
-from dsdb.sql.bind.type_names import information_domain, type_from
 from dsdb.sql.catalog.code.named_types import types_within, without_domains
 from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError
@@ -24,6 +23,7 @@ from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.ir.scalars import Comparator, Parameter, Scalar, case_of, constant, constant_of, is_constant, is_literal, nullable_of
 from dsdb.sql.parse.dialect.nodes import collation_parts
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.type_names import information_domain, type_from
 from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.search.configurations import REGCONFIG

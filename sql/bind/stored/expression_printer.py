@@ -18,7 +18,6 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonColumn, JsonMember, NestedColumns, PassedValue
@@ -35,6 +34,7 @@ from dsdb.sql.parse.dialect.nodes import (
 from dsdb.sql.parse.dialect.operands import VALUE_WORDS
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.trees import HAS_COMMAS, walk
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import BIT
 

@@ -16,7 +16,6 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.type_names import is_resolved, type_from, type_node
 from dsdb.sql.catalog.code.collations import of_stored_name, stored_name
 from dsdb.sql.catalog.code.named_types import id_of_type, types_within
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -26,6 +25,7 @@ from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA
 from dsdb.sql.errors import SqlError, UndefinedObjectError
 from dsdb.sql.parse.dialect.nodes import collation_node, collation_parts, name_parts_of, without_parentheses
 from dsdb.sql.parse.trees import find_all
+from dsdb.sql.parse.type_names import is_resolved, type_from, type_node
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.array_format import items_of_text

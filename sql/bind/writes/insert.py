@@ -19,7 +19,6 @@ from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_c
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
-from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.assignments import assign_part, assigned, generated_always, is_default, split_target
 from dsdb.sql.bind.writes.bound_write import Action
@@ -34,6 +33,7 @@ from dsdb.sql.ir.scalars import Scalar, column
 from dsdb.sql.parse.dialect.nodes import OverridingInsert
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find, outside_queries
+from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.parse.values_cells import CELLS, ValuesCells
 from dsdb.sql.types.sql_type import TEXT
 

@@ -16,7 +16,6 @@ from typing import Protocol
 import msgspec
 
 from dsdb.sql.bind.context.session import names_of
-from dsdb.sql.bind.type_names import built_in_type
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import grantable, supported
 from dsdb.sql.catalog.rights import Access, role_ids
@@ -38,6 +37,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.rights.grants import COLUMN_RIGHTS, RIGHTS_OF, DefaultPrivilegesStatement, GrantedKind, GrantStatement
+from dsdb.sql.parse.type_names import built_in_type
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.session_state import SessionState

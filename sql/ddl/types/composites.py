@@ -12,7 +12,6 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.deparse.constraint_text import type_name
 from dsdb.sql.bind.definitions.tables import check_storable
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.collations import collation_ids_of
@@ -36,6 +35,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.schema.user_types import AttributeChange, CompositeStatement
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.text.names import quoted_name, quoted_text

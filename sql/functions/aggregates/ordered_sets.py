@@ -12,10 +12,11 @@ from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.functions.arrays.building import engine_collected
+from dsdb.sql.functions.arrays.engine import engine_items
 from dsdb.sql.functions.operators import scale_interval
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
-from dsdb.sql.types.engine_operands import PrintedCall, render_constant
-from dsdb.sql.types.sql_type import DOUBLE, INT, INTERVAL, SqlType, array_of
+from dsdb.sql.types.engine_operands import PrintedCall, once, render_constant
+from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INT, INTERVAL, SqlType, array_of
 from dsdb.storage.arrays import Array, map_items
 
 ENGINE_NAMES = {
@@ -64,17 +65,20 @@ def engine_percentiles(name: str, fractions: Array, ordered: OrderedValues, resu
 
 
 def python_percentiles(name: str, fractions: str, ordered: OrderedValues, result: SqlType) -> str:
-    """Print a call that passes the sorted values of each group to Python.  They must not be arrays."""
+    """Print a call that passes the sorted values of each group to Python."""
     value, key, direction, type_, clause = ordered
+    of_fractions = array_of(DOUBLE) if name.isupper() else DOUBLE
     values = f"list_filter(list({value} ORDER BY {key} {direction}){clause}, lambda item: item IS NOT NULL)"
+    if type_.is_array:
+        # Python takes no list of arrays, so it chooses among their places.
+        places, result = f"range(1, count({value}){clause} + 1)", array_of(BIGINT) if name.isupper() else BIGINT
+        chosen = _engine_discrete(PrintedCall.of([fractions, places], [of_fractions, array_of(BIGINT)], result))
+        if not name.isupper():
+            return f"list_extract({values}, {chosen})"
+        picked = once(lambda arrays, at: f"list_transform({engine_items(at)}, lambda place: {arrays}[place])", values, chosen)
+        return engine_collected(picked, type_)
     rule = _engine_discrete if ENGINE_NAMES[name] == "percentile_disc" else _engine_of_floats if type_.is_float else _engine_of_intervals
-    return rule(
-        PrintedCall.of(
-            [fractions, values],
-            [array_of(DOUBLE) if name.isupper() else DOUBLE, array_of(type_.plain if type_.plain == INTERVAL else type_)],
-            result,
-        )
-    )
+    return rule(PrintedCall.of([fractions, values], [of_fractions, array_of(type_.plain if type_.plain == INTERVAL else type_)], result))
 
 
 def _picked(values: Array, places: Array) -> Array:

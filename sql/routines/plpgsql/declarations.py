@@ -4,7 +4,6 @@ from functools import lru_cache, partial
 from typing import assert_never
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import (
     DuplicateAliasError,
@@ -17,6 +16,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, extra_check
 from dsdb.sql.routines.plpgsql.queries import Expression, Query
 from dsdb.sql.routines.plpgsql.scopes import CursorQuery, Level, Scope, Variable

@@ -5,12 +5,13 @@ from collections.abc import Callable
 import pytest
 from sqlglot import exp
 
-from dsdb.sql.bind.facts import FIELD_PLACE, KNOWN_TYPE
+from dsdb.sql.bind.facts import FIELD_PLACE
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import START, copy_of, walk
+from dsdb.sql.parse.type_names import KNOWN_TYPE
 from dsdb.sql.types.sql_type import BIGINT, INT
 
 TEXT = "CASE WHEN a IN (1, 2) THEN sum(b ORDER BY c) ELSE (SELECT d::int FROM t JOIN u USING (e)) END"

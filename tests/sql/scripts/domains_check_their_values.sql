@@ -446,3 +446,40 @@ CREATE TABLE positive ();
 CREATE DOMAIN bad int DEFAULT 1) FROM t WHERE (true;
 ---
 42601 syntax error at or near ")"
+
+# A stored literal of a composite type may have a domain whose constraint calls a routine.  Each use checks it.
+CREATE FUNCTION halves(n int) RETURNS bool LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN RETURN n % 2 = 0; END $$;
+---
+CREATE FUNCTION
+
+CREATE DOMAIN doubled AS int CHECK (halves(VALUE));
+---
+CREATE DOMAIN
+
+CREATE TYPE even_pair AS (n doubled, note text);
+---
+CREATE TYPE
+
+CREATE TABLE even_pairs (id int, good even_pair DEFAULT '(02,a)', bad even_pair DEFAULT '(3,b)');
+---
+CREATE TABLE
+
+INSERT INTO even_pairs (id, bad) VALUES (1, NULL) RETURNING good;
+---
+good
+(2,a)
+INSERT 0 1
+
+INSERT INTO even_pairs (id) VALUES (2);
+---
+23514 value for domain doubled violates check constraint "doubled_check"
+
+CREATE VIEW even_view AS SELECT '(4,c)'::even_pair AS pair;
+---
+CREATE VIEW
+
+SELECT * FROM even_view;
+---
+pair
+(4,c)
+SELECT 1

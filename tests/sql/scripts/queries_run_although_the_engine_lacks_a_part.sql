@@ -101,6 +101,21 @@ v | percentile_cont | percentile_disc | percentile_disc | percentile_cont
 2 | 3000.5 | 1.00000000000000000000 | {5999,NULL,5999} | 3000 days 12:00:00
 SELECT 3
 
+SELECT v, percentile_disc(v / 2.0) WITHIN GROUP (ORDER BY ARRAY[k, v] DESC),
+    percentile_disc(nullif(v, 1) / 2.0) WITHIN GROUP (ORDER BY CASE WHEN k <> 5 THEN ARRAY[[k], [v]] END) FILTER (WHERE v > 0),
+    percentile_disc(ARRAY[v / 2.0, 1]) WITHIN GROUP (ORDER BY ARRAY[k::text])
+FROM small GROUP BY v ORDER BY v;
+---
+v | percentile_disc | percentile_disc | percentile_disc
+0 | {6,0} | NULL | {{3},{6}}
+1 | {4,1} | NULL | {{1},{4}}
+2 | {2,2} | {{2},{2}} | {{5},{5}}
+SELECT 3
+
+SELECT percentile_disc(v) WITHIN GROUP (ORDER BY ARRAY[k]) FROM small GROUP BY v;
+---
+22003 percentile value 2 is not between 0 and 1
+
 SELECT percentile_disc((SELECT 0.5)) WITHIN GROUP (ORDER BY name::text), percentile_cont((SELECT NULL::float8)) WITHIN GROUP (ORDER BY k),
     percentile_cont((SELECT 0.5)) WITHIN GROUP (ORDER BY k) FILTER (WHERE k < 0) FROM small;
 ---

@@ -22,12 +22,12 @@ from dsdb.driver.parameters.names import with_numbers
 from dsdb.driver.statement_text import first_word, is_pipelined, is_read_only
 from dsdb.session.statement_statistics import form_of
 from dsdb.sql import parse
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_expression, parse_statements, parse_type
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.tokenizer import tokenize
 from dsdb.sql.parse.transfer.copy_command import split_copies
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.text.names import name_parts, quoted_text

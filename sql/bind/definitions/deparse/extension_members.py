@@ -28,13 +28,13 @@ from dsdb.sql.bind.facts import OF_EXTENSION
 from dsdb.sql.bind.scalars.conditions import row_of
 from dsdb.sql.bind.stored.expression_printer import are_typed_alike
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, UsingPair, annotation_of
-from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, choose
 from dsdb.sql.parse.dialect.nodes import symbol_of, without_parentheses
 from dsdb.sql.parse.trees import copy_of, find_all, walk
+from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
 
 _ORDERS: dict[type[exp.Expr], type[exp.Expr]] = {exp.LT: exp.LT, exp.LTE: exp.LT, exp.GT: exp.GT, exp.GTE: exp.GT}

@@ -17,17 +17,17 @@ from sqlglot import exp
 
 from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, is_query, quantified
 from dsdb.sql.bind.definitions.deparse.query_names import branches_of, shows_names
-from dsdb.sql.bind.facts import KNOWN_TYPE, TAKES_JSON_PATH
+from dsdb.sql.bind.facts import TAKES_JSON_PATH
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, annotation_of
 from dsdb.sql.bind.stored.object_names import type_of_name
 from dsdb.sql.bind.stored.routine_names import routine_id_of
-from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, FunctionKind, choose
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, without_parentheses
 from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, walk
+from dsdb.sql.parse.type_names import KNOWN_TYPE, type_node
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.sql_type import (
     BIT,

@@ -18,7 +18,6 @@ from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import note_type
-from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import BY_NAME
@@ -28,6 +27,7 @@ from dsdb.sql.functions.search.dictionaries import value_of_mapping
 from dsdb.sql.ir.rewriting import first_position
 from dsdb.sql.ir.scalars import Scalar, constant, constant_of, is_constant
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG, configuration_named

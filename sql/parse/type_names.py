@@ -5,15 +5,16 @@ from collections.abc import Callable, Sequence
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
-from dsdb.sql.bind.facts import KNOWN_TYPE
 from dsdb.sql.catalog.code.named_types import named_type
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS, INFORMATION_SCHEMA, InformationDomain
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.trees import Fact, copy_of
 from dsdb.sql.types.sql_type import BIT, DEFINITIONS, DOUBLE, REAL, TEXT, SqlType, TypeDefinition, TypeName, array_of
 
+KNOWN_TYPE = Fact[SqlType]("known type")
+"""The user-defined type that a name means, whatever the search_path is."""
 _KEYWORDS = {
     exp.DType[word]: code
     for code, words in {
