@@ -11,7 +11,7 @@ Invariants:
 
 import itertools
 import linecache
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
@@ -105,7 +105,7 @@ def _compile(key: str, name: str) -> Callable[..., Any]:
     return _makers.setdefault(key, scope.pop("make"))
 
 
-def tuple_of(expressions: "list[str]") -> str:
+def tuple_of(expressions: Sequence[str]) -> str:
     """Return the expression of a tuple."""
     return f"({', '.join(expressions)}{',' if len(expressions) == 1 else ''})"
 

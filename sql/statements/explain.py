@@ -9,7 +9,8 @@ Not here: the words and formats (`dsdb.sql.plan.explain`).
 """
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
+from functools import partial
 
 import msgspec
 
@@ -18,10 +19,11 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine import EXPLAINING
 from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of, table_of
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
-from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN, compile_scan
-from dsdb.sql.execute.operators.steps import filtering, through
-from dsdb.sql.execute.plans.compiler import COMPILERS
+from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN, write_scan
+from dsdb.sql.execute.operators.steps import filtering
+from dsdb.sql.execute.plans.compiler import PRODUCERS, WRITERS
 from dsdb.sql.execute.plans.query_plan import CompiledTree, QueryPlan
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.plan.engine.select import SelectPlan
@@ -112,7 +114,7 @@ class _Analysis:
             return ALL
 
         self.counts = self._compiler.counts
-        produce, begun = self._compiler.compile(self._tree.root), time.perf_counter()
+        produce, begun = self._compiler(self._tree.root), time.perf_counter()
         run = begin_run(execution)
         run.shared[EXPLAINING] = self._run_stages
         await produce(run, drop, ALL)
@@ -183,20 +185,23 @@ class _Stopwatch:
         return self._counts.total_s
 
 
-class CountingCompiler:
+class CountingCompiler(Compiler):
     """Compiles the operators of one run, each with a wrapper that counts its rows and time."""
 
+    joins_operators = False
+
     def __init__(self) -> None:
+        super().__init__(WRITERS, PRODUCERS)
         self.counts: dict[Operator, Counts] = {}
 
-    def compile(self, operator: Operator) -> Producer:
+    def __call__(self, operator: Operator) -> Producer:
         """Compile an operator and those below it."""
         counts = self.counts.setdefault(operator, Counts())
         if isinstance(operator, EngineQuery):
-            return COMPILERS[EngineQuery](operator, self.compile)
+            return super().__call__(operator)
         if isinstance(operator, Scan):
             return _counted(self._scan(operator, counts), counts)
-        return _counted(COMPILERS[type(operator)](operator, self.compile), counts)
+        return _counted(super().__call__(operator), counts)
 
     def count_run(self, query: EngineQuery, rows: int, seconds: float) -> None:
         """Count a run in the engine.  It has no wrapper, because some operators start it themselves, to keep its rows in Arrow form."""
@@ -210,15 +215,20 @@ class CountingCompiler:
         def count_read(rows: int) -> None:
             counts.rows_in_spans += rows
 
-        read = compile_scan(msgspec.structs.replace(scan, conditions=()), self.compile, count_read)
-        passing = filtering(scan.conditions, scan.columns, self.compile) if scan.conditions else None
+        read = self.producer(partial(write_scan, msgspec.structs.replace(scan, conditions=()), count_read=count_read))
+        passing = filtering(scan.conditions, scan.columns, self) if scan.conditions else None
 
-        async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-            counts.rows_read += len(rows)
-            return rows if passing is None else await passing(rows, run)
+        def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+            async def take(rows: Sequence[Row]) -> int:
+                nonlocal wanted
+                counts.rows_read += len(rows)
+                if rows := rows if passing is None else await passing(rows, run):
+                    wanted = await consume(rows)
+                return wanted
 
-        least = FILTERED_ROWS_MIN if scan.conditions else 0
-        return through(lambda run, consume, wanted: read(run, consume, max(wanted, least) if wanted else 0), step, is_lazy=False)
+            return read(run, take, max(wanted, FILTERED_ROWS_MIN) if wanted and scan.conditions else wanted)
+
+        return produce
 
 
 def _counted(source: Producer, counts: Counts) -> Producer:

@@ -15,6 +15,7 @@ Invariants:
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing
+from functools import cached_property
 
 import pyarrow as pa
 
@@ -22,7 +23,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, Ou
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, collect, give
+from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, KeySearch
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST, ENGINE_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
@@ -48,12 +49,18 @@ class Trials:
 
     def __init__(self, adaptive: Adaptive, compile_: Compile) -> None:
         self._budget = adaptive.budget
-        self.by_rows = compile_(adaptive.by_rows)
+        self._adaptive, self._compile = adaptive, compile_
+        self._rows_of = compile_.rows(adaptive.by_rows)
         self._is_unlikely = adaptive.is_unlikely
         self.engine_runs = adaptive.engine_runs
         """How many of the next runs go straight to the engine."""
         self._failures = 0
         """Tries that have failed since the last success."""
+
+    @cached_property
+    def by_rows(self) -> Producer:
+        """The row executor's side, without a budget."""
+        return self._compile(self._adaptive.by_rows)
 
     async def rows(self, run: Run) -> list[Row] | None:
         """Return the query's rows, or None if the engine must run it."""
@@ -65,7 +72,7 @@ class Trials:
             budget = min(max(budget * 2**self._failures // FULL_BUDGET_RUNS, ENGINE_COST), budget)
         trial = run.with_budget(budget)
         try:
-            rows = await collect(self.by_rows, trial)
+            rows = await self._rows_of(trial, ALL)
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError):
             # The engine can use files, and copes with a joined value that is too wide for the key that it is looked up in.
             self._failures = min(self._failures + 1, ENGINE_RUNS_MAX.bit_length())
@@ -124,7 +131,7 @@ async def _keys(search: KeySearch, run: Run, compile_: Compile) -> tuple[bytes, 
     """Return the ascending keys that a search finds; None if they are too many, or if a condition fails."""
     trial = run.with_budget(search.budget)
     try:
-        rows = await collect(compile_(search.plan), trial)
+        rows = await compile_.rows(search.plan)(trial, ALL)
         trial.meter.spend(int(len(rows) * ENGINE_KEY_COST))
     except OverBudgetError:
         return None

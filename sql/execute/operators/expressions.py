@@ -19,15 +19,17 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step, fill_once
 from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.reductions import Reducer
-from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
+from dsdb.sql.execute.operators.row_loops import positions_of
+from dsdb.sql.execute.operators.run import ALL, Run
 from dsdb.sql.functions.arrays.building import accumulated
 from dsdb.sql.ir.evaluate import Evaluator, ScalarWriter, compile_scalar, is_evaluable, pair_key
 from dsdb.sql.ir.properties import is_awaited, is_effect
 from dsdb.sql.ir.relational import SubQueryKind, own_nodes
 from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Or, Scalar, column, comparator_of
-from dsdb.sql.plan.operators import Operator, PlannedQuery, Subplan, subplans_in
+from dsdb.sql.plan.operators import PlannedQuery, Subplan, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.table.table_rows import Row
@@ -35,7 +37,7 @@ from dsdb.storage.python_source import Source, tuple_of
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 """Returns the value of a scalar for a row."""
-Compile: TypeAlias = Callable[[Operator], Producer]
+Compile: TypeAlias = Compiler
 """Compiles an operator and those below it."""
 
 ROUTINE_COST = 10
@@ -48,11 +50,6 @@ _PLAIN = frozenset({int, str, bool, type(None)})
 _ROWS_NEEDED = {SubQueryKind.EXISTS: 1, SubQueryKind.VALUE: 2}
 _RESULTS = "results of calls"
 """A further column of the row, with a dict, for a scalar that has copies of a call or of a volatile sub-query."""
-
-
-def positions_of(columns: Sequence[str]) -> dict[str, int]:
-    """Return the position of each column in a row."""
-    return {name: position for position, name in enumerate(columns)}
 
 
 def has_effects(scalars: Iterable[Scalar]) -> bool:
@@ -195,12 +192,12 @@ async def await_routine(call: Call, arguments: Sequence[Any], run: Run) -> Any:
 
 def _compile_subplan(subplan: Subplan, compile_: Compile) -> Awaited:
     """Compile the function from the arguments of a sub-query to its value; for ANY and ALL, to a function that tests a value."""
-    produce, wanted = compile_(subplan.plan), _ROWS_NEEDED.get(subplan.kind, ALL)
+    rows_of, wanted = compile_.rows(subplan.plan), _ROWS_NEEDED.get(subplan.kind, ALL)
     names, after = subplan.arguments
     result_of = _result_of(subplan)
 
     async def computed(run: Run) -> Any:
-        return result_of(await collect(produce, run, wanted))
+        return result_of(await rows_of(run, wanted))
 
     async def result(given: Row, run: Run) -> Any:
         if names:
@@ -209,7 +206,7 @@ def _compile_subplan(subplan: Subplan, compile_: Compile) -> Awaited:
                 return known[given]
             if run.meter.spend(int(RUN_COST)):
                 await run.pause()
-            value = result_of(rows := await collect(produce, run.with_arguments(given, after), wanted))
+            value = result_of(rows := await rows_of(run.with_arguments(given, after), wanted))
             if known is not None and len(known) < MEMOISED_MAX and len(rows) <= MEMOISED_ROWS_MAX and not is_statement_heavy():
                 known[given] = value
             return value

@@ -10,22 +10,107 @@ from typing import Any
 
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
+from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Batch, Flow, Pipeline
 from dsdb.sql.execute.operators.pulling import PulledRows
-from dsdb.sql.execute.operators.read_ahead import reading_ahead
+from dsdb.sql.execute.operators.read_ahead import is_plain, write_read_ahead
+from dsdb.sql.execute.operators.row_loops import Compute, Decode, Keep, Match, RowStep, argument_terms, is_quick
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
-from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
+from dsdb.sql.execute.operators.scans import ScanReader, note_large
+from dsdb.sql.execute.operators.steps import equality_key, filtering, project_step, projecting
 from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.ir.evaluate import ScalarWriter, leaf_of
 from dsdb.sql.ir.scalars import ColumnRef
-from dsdb.sql.plan.operators import HashJoin, JoinKind, MergeJoin, NestedLoop
+from dsdb.sql.plan.operators import Filter, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Project, Scan
 from dsdb.sql.plan.tree.scalars import RUN_COST
-from dsdb.sql.table.table_rows import Row, picker
+from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
+from dsdb.sql.table.table_rows import Row, picker, rows_of
+from dsdb.storage.datum import Datum
+from dsdb.storage.python_source import Source, tuple_of
 
 MATCHES_MIN = 128
 """If few rows are wanted, a row with this many matches is joined on its own, so that its inner plan can stop early."""
 
 
-def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
-    """Compile a nested loop."""
+def write_nested_loop(join: NestedLoop, pipeline: Pipeline, flow: Flow) -> None:
+    """Write a nested loop."""
+    write_read_ahead(join, pipeline)
+    inner = _lookup_steps(join.inner) if pipeline.compile.joins_operators else None
+    if inner is None:
+        pipeline.push(_compile_nested_loop(join, pipeline.compile), join.columns, flow)
+        return
+    (scan, steps), source = inner, pipeline.source
+    reader = ScanReader(scan)
+    unmatched = (None,) * len(join.inner.columns) if join.kind is JoinKind.LEFT else None
+    match, lookup = Match((Decode(reader.decode, scan.columns), *steps), join.arguments, unmatched), _Lookup(join, reader)
+
+    def take(batch: Batch) -> None:
+        rows = pipeline.rows(batch)
+        with source.block(f"if {rows}"):
+            flow.take(
+                Batch(source.assign(f"await {source.bind(lookup.pairs, 'look_up')}({rows}, run)", "pairs"), join.source.columns, (match,))
+            )
+
+    pipeline.write(join.source, Flow(take, flow.wanted))
+
+
+def _lookup_steps(inner: Operator) -> tuple[Scan, list[RowStep]] | None:
+    """Return the scan of an inner plan that reads one key, and the steps of its row, if none of these waits."""
+    steps: list[Keep | Compute] = []
+    while isinstance(inner, Filter | Project) and len(steps) < OPERATORS_MAX:
+        steps.insert(0, Keep(inner.conditions) if isinstance(inner, Filter) else project_step(inner))
+        if not is_quick(steps[0].scalars, inner.source.columns):
+            return None
+        inner = inner.source
+    if not isinstance(inner, Scan) or not is_plain(inner) or not inner.access.is_single or inner.entry_conditions:
+        return None
+    if rows_of(inner.access.table).buckets is not None or not is_quick(inner.conditions, inner.columns):
+        return None
+    return inner, [Keep(inner.conditions), *steps]
+
+
+class _Lookup:
+    """Reads the one key of a nested loop's inner scan for a batch of rows, with one request."""
+
+    def __init__(self, join: NestedLoop, reader: ScanReader) -> None:
+        self._reader, access = reader, reader.scan.access
+        source = Source("keys", "rows, parameters")
+        source.line("keys = []")
+        with source.block("for row in rows"):
+            writer = ScalarWriter(source, [("row", positions_of(join.source.columns))])
+            writer.arguments = argument_terms(writer, join.arguments)
+            if any(leaf_of(value) is None for (value,) in access.equal):
+                given, cut = tuple_of(list(writer.arguments.values())), source.bind(join.arguments.after, "after")
+                writer.parameters = source.assign(f"(*parameters[:{cut}], *{given}, *parameters[{cut}:])", "inner")
+            source.line("keys.append(None)")
+            access.write_key(source, [writer.called(value) for (value,) in access.equal], "keys[-1] = {}")
+        source.line("return keys")
+        self._keys: Callable[[Sequence[Row], Sequence[Datum]], list[bytes | None]] = source.function()
+
+    async def pairs(self, rows: Sequence[Row], run: Run) -> list[tuple[Row, bytes | None]]:
+        """Return each row with the stored row that it joins, or with None."""
+        reader = self._reader
+        if run.meter.spend(int(len(rows) * RUN_COST)):
+            await run.pause()
+        keys = await run_in_thread(self._keys, rows, run.values) if run.meter.is_heavy else self._keys(rows, run.values)
+        stored = await _values_at(keys, run)
+        reader.counter.note(run.execution, len(keys) - keys.count(None), len(stored) - stored.count(None))
+        if reader.row_keys is not None:
+            row_keys = iter(reader.row_keys(list(filter(None, stored)), run.values))
+            stored = await _values_at([entry and next(row_keys) for entry in stored], run)
+        if sum(map(len, filter(None, stored))) > BYTES_MAX:
+            note_large(list(filter(None, stored)), run)
+        return list(zip(rows, stored))
+
+
+async def _values_at(keys: Sequence[bytes | None], run: Run) -> list[bytes | None]:
+    """Read each distinct key once.  A key that is None has no value."""
+    distinct = list(dict.fromkeys(filter(None, keys)))
+    found: dict[bytes | None, bytes | None] = dict(zip(distinct, await run.reader.get(distinct))) if distinct else {}
+    return list(map(found.get, keys))
+
+
+def _compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
+    """Compile a nested loop that runs its inner plan for many rows in lockstep."""
     source, inner = compile_(join.source), compile_(join.inner)
     positions, (names, after) = positions_of(join.source.columns), join.arguments
     arguments = picker([positions[name] for name in names])
@@ -70,12 +155,13 @@ def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
 
         return source(run, take, wanted)
 
-    return reading_ahead(join, produce)
+    return produce
 
 
-def compile_hash_join(join: HashJoin, compile_: Compile) -> Producer:
-    """Compile a hash join."""
-    return reading_ahead(join, _CompiledHashJoin(join, compile_).produce)
+def write_hash_join(join: HashJoin, pipeline: Pipeline, flow: Flow) -> None:
+    """Write a hash join."""
+    write_read_ahead(join, pipeline)
+    pipeline.push(_CompiledHashJoin(join, pipeline.compile).produce, join.columns, flow)
 
 
 def compile_merge_join(join: MergeJoin, compile_: Compile) -> Producer:
@@ -90,7 +176,7 @@ class _CompiledHashJoin:
         self._source_keys = projecting([ours for ours, _ in join.keys], join.source.columns, compile_)
         self._inner_keys = projecting([theirs for _, theirs in join.keys], join.inner.columns, compile_)
         key_of = equality_key([(ours if comparison_key(ours.type, only_equality=True) else theirs).type for ours, theirs in join.keys])
-        self._key_of: Callable[[Row], object] = lambda values: None if None in values else key_of(values)
+        self._keys_of: Callable[[Sequence[Row]], list[object]] = lambda rows: [None if None in row else key_of(row) for row in rows]
         self._passing = filtering(join.conditions, join.columns, compile_) if join.conditions else None
         self._no_source, self._no_inner = (None,) * len(join.source.columns), (None,) * len(join.inner.columns)
 
@@ -139,8 +225,8 @@ class _CompiledHashJoin:
         """Return the numbers of the inner rows with each key."""
         numbers: dict[object, list[int]] = {}
         for begin in range(0, len(others), BATCH_ROWS_MAX):
-            for number, values in enumerate(await self._inner_keys(others[begin : begin + BATCH_ROWS_MAX], run), begin):
-                numbers.setdefault(self._key_of(values), []).append(number)
+            for number, key in enumerate(self._keys_of(await self._inner_keys(others[begin : begin + BATCH_ROWS_MAX], run)), begin):
+                numbers.setdefault(key, []).append(number)
             if begin:
                 await run.pause()
         numbers.pop(None, None)
@@ -157,22 +243,34 @@ class _CompiledHashJoin:
         wanted: int,
     ) -> int:
         """Give the joined rows for a batch of the source."""
-        joined: list[Row] = []
-        for row, values in zip(rows, await self._source_keys(rows, run)):
-            joined += await self._matches(row, numbers.get(self._key_of(values), ()), others, matched, run)
-            if len(joined) >= BATCH_ROWS_MAX:
-                wanted, joined = await give(joined, run, consume, wanted), []
-                if wanted <= 0:
+        part: list[tuple[Row, Sequence[int]]] = []
+        size, last = 0, len(rows) - 1
+        for at, key in enumerate(self._keys_of(await self._source_keys(rows, run))):
+            part.append((rows[at], own := numbers.get(key, ())))
+            size += len(own)
+            if size >= BATCH_ROWS_MAX or at == last:
+                if run.meter.spend(size // 2):
+                    await run.pause()
+                if (wanted := await give(await self._matches(part, others, matched, run), run, consume, wanted)) <= 0:
                     break
-        return await give(joined, run, consume, wanted)
+                part, size = [], 0
+        return wanted
 
-    async def _matches(self, row: Row, numbers: Sequence[int], others: Sequence[Row], matched: set[int], run: Run) -> Sequence[Row]:
-        """Join a row with the inner rows that have its key.  matched: gets the numbers of those that a full join has used."""
-        if run.meter.spend(len(numbers) // 2):
-            await run.pause()
-        pairs = [row + others[number] for number in numbers]
+    async def _matches(
+        self, part: Sequence[tuple[Row, Sequence[int]]], others: Sequence[Row], matched: set[int], run: Run
+    ) -> Sequence[Row]:
+        """Join rows with the inner rows of some numbers.  matched: gets the numbers of those that a full join has used."""
+        pairs = [row + others[number] for row, own in part for number in own]
         passed = pairs if self._passing is None or not pairs else await self._passing(pairs, run)
-        if self._kind is JoinKind.FULL:
-            ids = set(map(id, passed))
-            matched.update([number for number, pair in zip(numbers, pairs) if id(pair) in ids])
-        return passed or ([] if self._kind is JoinKind.INNER else [row + self._no_inner])
+        if self._kind is JoinKind.INNER:
+            return passed
+        ids, unseen, joined = set(map(id, passed)), iter(pairs), list[Row]()
+        for row, own in part:
+            before = len(joined)
+            for number, pair in zip(own, unseen):
+                if id(pair) in ids:
+                    joined.append(pair)
+                    matched.add(number)
+            if len(joined) == before:
+                joined.append(row + self._no_inner)
+        return joined

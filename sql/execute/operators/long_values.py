@@ -4,11 +4,11 @@ Long values come from parameters, tables, aggregates, sub-queries and functions 
 its own operands.  Once a statement has made long values, it is heavy, and its operators count even a few rows.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, TypeAlias
 
-from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
+from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Run
 from dsdb.sql.functions.texts.patterns.translation import may_be_slow
 from dsdb.sql.functions.texts.regex import takes_pattern
 from dsdb.sql.ir.relational import own_nodes
@@ -26,8 +26,8 @@ ITEM_BYTES = 16
 _BYTES_EACH: dict[type, int] = {str: 1, bytes: 1, tuple: ITEM_BYTES}
 _SMALL_NUMBER_MAX = 100
 
-Work: TypeAlias = Callable[[Sequence[Row], Sequence[Datum]], Sequence[Row]]
-"""Turns rows into others, with the values of the parameters."""
+Work: TypeAlias = Callable[[Sequence[Any], Sequence[Datum]], Sequence[Row]]
+"""Turns rows or stored values into rows, with the values of the parameters."""
 LongValuesTest: TypeAlias = Callable[[Sequence[Row], Sequence[Datum]], bool]
 """Tells whether some scalars may take long for a batch of rows, with the values of the parameters."""
 
@@ -96,34 +96,21 @@ def note_long_values(rows: Sequence[Row], run: Run) -> None:
         mark_statement(True)
 
 
-def in_small_batches(source: Producer) -> Producer:
-    """Return an operator that gives the rows of another in batches that grow from one row, unless the statement makes large values."""
-
-    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
-        size = 1
-
-        async def take(rows: Sequence[Row]) -> int:
-            nonlocal size, wanted
-            while rows and wanted > 0:
-                part, rows, made = rows[:size], rows[size:], run.meter.long_bytes
-                wanted = await consume(part)
-                size = max(min(2 * size, len(part) * BATCH_BYTES // max(run.meter.long_bytes - made, 1), BATCH_ROWS_MAX), 1)
-            return wanted
-
-        return source(run, take, wanted)
-
-    return produce
+def next_batch_size(size: int, rows: int, long_bytes: int) -> int:
+    """Return how many rows to compute next, after some rows have made large values of this size.  Batches grow while these are small."""
+    return max(min(2 * size, rows * BATCH_BYTES // max(long_bytes, 1), BATCH_ROWS_MAX), 1)
 
 
-def counted_rows(make: Callable[[Row, Sequence[Datum]], Row], rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
-    """Make a row of each of some rows.  Raises OutOfMemoryError if the new values of several exceed the session's memory."""
+def counted_rows(work: Work, items: Sequence[Any], values: Sequence[Datum]) -> Sequence[Row]:
+    """Do some work for one item after another.  Raises OutOfMemoryError if the new values of several exceed the session's memory."""
     made: list[Row] = []
     size = 0
     with closing(Holding()) as holding:
-        for row in rows:
+        for item in items:
             holding.cover_or_fail(size, "the values that the statement computes need")
-            made.append(make(row, values))
-            size += max(_size(made[-1]) - _size(row), 0)
+            for row in work((item,), values):
+                made.append(row)
+                size += max(_size(row) - _size(item if isinstance(item, tuple) else (item,)), 0)
     return made
 
 

@@ -8,13 +8,13 @@ Invariants:
 - The operators run as they would without it.  A wrong or missing step costs time, and changes no result.
 """
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import NamedTuple, TypeAlias
 
 import msgspec
 
-from dsdb.sql.execute.operators.run import Consumer, Producer, Run
+from dsdb.sql.execute.operators.pipeline import Pipeline
 from dsdb.sql.ir.evaluate import Evaluator, leaf_of
 from dsdb.sql.ir.scalars import Parameter
 from dsdb.sql.plan.operators import Arguments, HashJoin, NestedLoop, Operator, Scan
@@ -43,26 +43,30 @@ _Joined: TypeAlias = tuple[Operator, Arguments | None]
 """The side of a join that is read second, and what it gets from the first."""
 
 
-def reading_ahead(operator: Operator, source: Producer) -> Producer:
-    """Return an operator's producer, which first announces its lookups if it has any."""
+def write_read_ahead(operator: Operator, pipeline: Pipeline) -> None:
+    """Write the announcement of an operator's lookups, if it has any."""
+    if not pipeline.reads_ahead and (lookups_for := compile_lookups(operator)) is not None:
+        pipeline.reads_ahead = True
+        pipeline.line(
+            f"run.execution.txn.expect_lookups({pipeline.bind(partial, 'partial')}({pipeline.bind(lookups_for, 'lookups')}, run.values))"
+        )
+
+
+def compile_lookups(operator: Operator) -> Callable[[Sequence[Datum]], Lookups | None] | None:
+    """Compile the function from the parameters to the lookups that follow an operator's first read; None if there are none."""
     first: Operator = operator
     joins: list[_Joined] = []
     while isinstance(first, NestedLoop):
         joins, first = [(first.inner, first.arguments), *joins], first.source
     if type(first) is HashJoin:
         joins, first = [(first.source, None), *joins], first.inner
-    if not isinstance(first, Scan) or not _is_plain(first) or not (joins or (first.index is not None and not first.is_covering)):
-        return source
-    lookups_for = _LookupPlan(first, joins).lookups_for
-
-    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
-        run.execution.txn.expect_lookups(partial(lookups_for, run.values))
-        return source(run, consume, wanted)
-
-    return produce
+    if not isinstance(first, Scan) or not is_plain(first) or not (joins or (first.index is not None and not first.is_covering)):
+        return None
+    return _LookupPlan(first, joins).lookups_for
 
 
-def _is_plain(scan: Scan) -> bool:
+def is_plain(scan: Scan) -> bool:
+    """Tell whether a scan only reads keys or spans that are known before it begins."""
     return scan.lock is None and scan.search is None and scan.nearest is None and scan.access.skipped is None
 
 
@@ -109,7 +113,7 @@ class _LookupPlan:
         for inner, arguments in self._joins:
             if not isinstance(inner, Scan) or (share < SHARE_MIN and not self._first.access.is_single):
                 return
-            if _is_plain(inner) and _is_short(inner) and _has_plain_keys(rows_of(inner.access.table)):
+            if is_plain(inner) and _is_short(inner) and _has_plain_keys(rows_of(inner.access.table)):
                 sources = [source for (value,) in inner.access.equal if (source := self._source_of(value, arguments)) is not None]
                 if len(sources) == len(inner.access.equal):
                     self._add_scan(inner, sources)

@@ -28,6 +28,7 @@ from dsdb.storage.datum import Datum
 ALL = sys.maxsize
 """The number of rows that a consumer without a limit wants."""
 BATCH_ROWS_MAX = 256
+_READ_ROWS = "the rows that the statement reads need"
 
 
 class Reader(Protocol):
@@ -124,7 +125,7 @@ class Collected(msgspec.Struct, eq=False):
     """The rows that a consumer has got.  Many are counted in the statement's memory."""
 
     wanted: int
-    what: str = "the rows that the statement reads need"
+    what: str = _READ_ROWS
     """Begins the message of the error."""
     rows: list[Row] = []
 
@@ -133,9 +134,15 @@ class Collected(msgspec.Struct, eq=False):
         if len(self.rows) + len(rows) <= UNCOUNTED_ROWS and not is_statement_heavy():
             self.rows += rows
         else:
-            self.rows = held = self.rows if isinstance(self.rows, HeldRows) else HeldRows[Row](self.what, self.rows)
-            held.take(rows)
+            self.rows = with_counted(self.rows, rows, self.what)
         return self.wanted - len(self.rows)
+
+
+def with_counted(found: list[Row], rows: Sequence[Row], what: str = _READ_ROWS) -> list[Row]:
+    """Add rows to a list, which from now on counts in the statement's memory.  Raises OutOfMemoryError."""
+    held = found if isinstance(found, HeldRows) else HeldRows[Row](what, found)
+    held.take(rows)
+    return held
 
 
 async def collect(produce: Producer, run: Run, wanted: int = ALL) -> list[Row]:

@@ -12,7 +12,7 @@ from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.groups import sorter
 from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
-from dsdb.sql.execute.operators.steps import SeenRows, equality_key, projecting, through
+from dsdb.sql.execute.operators.steps import SeenRows, equality_key, projecting
 from dsdb.sql.ir.scalars import SortKey
 from dsdb.sql.plan.operators import Append, CteScan, RecursiveUnion, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST
@@ -71,7 +71,8 @@ def compile_set_operation(operation: SetOperation, compile_: Compile) -> Produce
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         counts, seen = Counter(map(key_of, await collect(other, run))), SeenRows()
 
-        async def kept(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal wanted
             found = []
             for row in rows if operation.is_all else seen.new(rows, list(map(key_of, rows))):
                 key = key_of(row)
@@ -80,9 +81,11 @@ def compile_set_operation(operation: SetOperation, compile_: Compile) -> Produce
                     counts[key] -= 1
                 if has_match != operation.is_except:
                     found.append(row)
-            return found
+            if found:
+                wanted = await consume(found)
+            return wanted
 
-        return await through(source, kept, is_lazy=False)(run, consume, wanted)
+        return await source(run, take, wanted)
 
     return produce
 

@@ -7,25 +7,16 @@ Invariants:
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 from typing import Any, TypeAlias
 
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
-from dsdb.sql.execute.operators.expressions import Awaited, Compile, compile_awaited, has_effects, positions_of
-from dsdb.sql.execute.operators.long_values import (
-    LongValuesTest,
-    Work,
-    counted_rows,
-    evaluate_long,
-    in_small_batches,
-    long_values_test,
-    may_lengthen,
-)
-from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
+from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, Compile, compile_awaited, has_effects, positions_of
+from dsdb.sql.execute.operators.long_values import may_lengthen, next_batch_size
+from dsdb.sql.execute.operators.pipeline import Batch, Flow, Pipeline
+from dsdb.sql.execute.operators.row_loops import Compute, Keep, RowStep, is_quick, write_steps
+from dsdb.sql.execute.operators.run import ALL, Run
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.ir.evaluate import compile_row, compile_scalar
-from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import Call, ColumnRef, Scalar, routine_of, type_of
 from dsdb.sql.plan.operators import Distinct, Filter, Limit, Project, Values, subplans_in
@@ -34,29 +25,18 @@ from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import SqlType
-from dsdb.storage.datum import Datum
+from dsdb.storage.python_source import Source
 
 Step: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
 """Turns a batch into another."""
-NODES_ON_LOOP_MAX = 50_000
-"""Rows of a batch times operations in its scalars that the event loop evaluates itself, in up to 25 ms."""
 
 
-def _immediate(work: Work, long_work: Work, is_long: LongValuesTest | None, nodes: Sequence[Scalar]) -> Step:
-    """Return a step that does some work on the event loop, or in another form in a thread.  nodes: evaluated for each row."""
-    rows_max = NODES_ON_LOOP_MAX // max(len(nodes), 1)
-
-    async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-        if run.meter.is_heavy or len(rows) > rows_max or (is_long is not None and is_long(rows, run.values)):
-            return await evaluate_long(long_work, rows, run)
-        return work(rows, run.values)
-
-    return step
-
-
-def _evaluated(scalars: Sequence[Scalar]) -> list[Scalar]:
-    """Return the nodes that cost time for each row.  Leaves do not: a long IN is one look-up in a set."""
-    return [node for node in own_nodes(*scalars) if node.operands or isinstance(node, Call)]
+def _looping(step: RowStep, columns: Sequence[str]) -> Step:
+    """Compile a step that waits only for a thread."""
+    source = Source("step", "rows, run", is_async=True)
+    source.line(f"return {write_steps(source, 'rows', columns, [step], 'run')}")
+    function: Step = source.function()
+    return function
 
 
 def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
@@ -78,16 +58,8 @@ def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequenc
 
 def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Compile) -> Step:
     """Compile the step that keeps the rows which satisfy planned conditions."""
-    immediate, awaited = list(filter(is_immediate, conditions)), [condition for condition in conditions if not is_immediate(condition)]
-    positions = positions_of(columns)
-    tests = [compile_scalar(condition, positions) for condition in immediate]
-
-    def passing(rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
-        for holds in tests:
-            rows = [row for row in rows if holds(row, values) is True]
-        return rows
-
-    first = _immediate(passing, passing, long_values_test(immediate, positions), _evaluated(immediate))
+    awaited = [condition for condition in conditions if not is_immediate(condition)]
+    first = _looping(Keep(list(filter(is_immediate, conditions)) if awaited else conditions), columns)
     later = [_for_rows(compile_awaited(condition, columns, compile_), [condition]) for condition in awaited]
 
     async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
@@ -101,24 +73,8 @@ def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Co
 
 def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Compile) -> Step:
     """Compile the step that turns each row into the values of planned scalars."""
-    positions = positions_of(columns)
-    names = [node.name for node in scalars if isinstance(node, ColumnRef)]
-    if len(names) == len(scalars):
-        pick = picker([positions[name] for name in names])
-
-        async def picked(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-            return list(map(pick, rows))
-
-        return picked
-    if all(map(is_immediate, scalars)):
-        make = compile_row(scalars, positions)
-
-        def made(rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
-            return [make(row, values) for row in rows]
-
-        if Call not in map(type, nodes := _evaluated(scalars)):
-            return _immediate(made, made, None, nodes)
-        return _immediate(made, partial(counted_rows, make), long_values_test(scalars, positions), nodes)
+    if all(isinstance(node, ColumnRef) or is_immediate(node) for node in scalars):
+        return _looping(Compute(scalars), columns)
     places = sorted(range(len(scalars)), key=lambda at: not is_immediate(scalars[at]))
     if (count := sum(map(is_immediate, scalars))) > 1 and not has_effects(scalars) and not may_lengthen(scalars):
         # No effect shows the order of evaluation, so the values that need no waiting are computed for the whole batch.
@@ -129,30 +85,29 @@ def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Comp
             return [in_order(one + other) for one, other in zip(await first(rows, run), await second(rows, run))]
 
         return joined
-    awaited = [compile_awaited(node, columns, compile_) for node in scalars]
-
-    async def evaluate(row: Row, run: Run) -> Row:
-        return tuple([await value(row, run) for value in awaited])
-
-    return _for_rows(evaluate, scalars)
+    source = Source("evaluate", "row, run", is_async=True)
+    source.line(f"return {AwaitingWriter(source, compile_, [('row', positions_of(columns))]).row(scalars)}")
+    return _for_rows(source.function(), scalars)
 
 
-def through(source: Producer, step: Step, *, is_lazy: bool) -> Producer:
-    """Return the operator that passes its source's batches through a step.  is_lazy: the step has effects."""
+def write_step(step: Step, rows: str, columns: Sequence[str], pipeline: Pipeline, flow: Flow, *, is_lazy: bool) -> None:
+    """Write the call of a step for some rows.  columns: of its results.  is_lazy: it has effects."""
+    source, function = pipeline.source, pipeline.bind(step, "step")
+    row = source.local("row")
+    with source.block(f"for {row} in {rows}" if is_lazy else f"if {rows}"):
+        flow.take(Batch(source.assign(f"await {function}({f'({row},)' if is_lazy else rows}, run)", "rows"), columns))
+        if is_lazy:
+            source.line(f"if {flow.wanted} <= 0: break")
 
-    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
-        async def take(rows: Sequence[Row]) -> int:
-            nonlocal wanted
-            for part in [(row,) for row in rows] if is_lazy else (rows,):
-                if made := await step(part, run):
-                    wanted = await consume(made)
-                    if wanted <= 0:
-                        break
-            return wanted
 
-        return source(run, take, wanted)
-
-    return produce
+def filtered(conditions: Sequence[Scalar], columns: Sequence[str], pipeline: Pipeline, flow: Flow, *, is_lazy: bool = False) -> Flow:
+    """Return the consumer that passes on the rows which satisfy planned conditions."""
+    if not conditions:
+        return flow
+    if is_quick(conditions, columns):
+        return Flow(lambda batch: flow.take(batch.then(Keep(conditions))), flow.wanted)
+    step = filtering(conditions, columns, pipeline.compile)
+    return Flow(lambda batch: write_step(step, pipeline.rows(batch), columns, pipeline, flow, is_lazy=is_lazy), flow.wanted)
 
 
 def equality_key(types: Sequence[SqlType]) -> Callable[[Row], object]:
@@ -181,101 +136,116 @@ class SeenRows:
         return found
 
 
-def compile_values(values: Values, compile_: Compile) -> Producer:
-    """Compile VALUES."""
-    if (table := values.table) is not None:
-        return partial(give, table)
-    steps = [projecting(row, (), compile_) for row in values.rows]
-
-    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        return await give([(await step([()], run))[0] for step in steps], run, consume, wanted)
-
-    async def produce_lazily(run: Run, consume: Consumer, wanted: int) -> int:
-        for step in steps:
-            if wanted > 0:
-                wanted = await consume(await step([()], run))
-        return wanted
-
-    has_routines = any(routine_of(node) is not None for row in values.rows for value in row for node in nodes_in(value))
-    return produce_lazily if has_routines else produce
-
-
-def compile_filter(filter_: Filter, compile_: Compile) -> Producer:
-    """Compile a filter."""
-    step = filtering(filter_.conditions, filter_.source.columns, compile_)
-    return through(compile_(filter_.source), step, is_lazy=has_effects(filter_.conditions))
+def write_values(values: Values, pipeline: Pipeline, flow: Flow) -> None:
+    """Write VALUES."""
+    source, columns = pipeline.source, values.columns
+    if values.table is not None:
+        pipeline.give(Batch(source.bind(values.table, "table"), columns), flow, is_short=False)
+        return
+    if len(values.rows) == 1 and is_quick(values.rows[0], ()):
+        flow.take(Batch("((),)", (), (Compute(values.rows[0], columns),) if columns else ()))
+        return
+    step, steps = source.local("step"), source.bind([projecting(row, (), pipeline.compile) for row in values.rows], "steps")
+    if not any(routine_of(node) is not None for row in values.rows for value in row for node in nodes_in(value)):
+        pipeline.give(Batch(source.assign(f"[(await {step}([()], run))[0] for {step} in {steps}]", "rows"), columns), flow, is_short=False)
+        return
+    with source.block(f"for {step} in {steps}"):
+        source.line(f"if {flow.wanted} <= 0: break")
+        flow.take(Batch(source.assign(f"await {step}([()], run)", "rows"), columns))
 
 
-def compile_project(project: Project, compile_: Compile) -> Producer:
-    """Compile a projection.  One that changes no row costs nothing."""
-    source, columns, values = compile_(project.source), project.source.columns, project.values
-    kept = [node.name for node in values if isinstance(node, ColumnRef)]
-    if not project.keeps_source and len(kept) == len(values):
-        if tuple(kept) == columns:
-            return source
-        positions = positions_of(columns)
-        pick = picker([positions[name] for name in kept])
-        return lambda run, consume, wanted: source(run, lambda rows: consume(list(map(pick, rows))), wanted)
-    compute = projecting(values, columns, compile_)
+def write_filter(filter_: Filter, pipeline: Pipeline, flow: Flow) -> None:
+    """Write a filter."""
+    conditions, source = filter_.conditions, filter_.source
+    pipeline.write(source, filtered(conditions, source.columns, pipeline, flow, is_lazy=has_effects(conditions)))
+
+
+def project_step(project: Project) -> Compute:
+    """Return a projection as the step of a row."""
+    return Compute(project.values, project.columns[len(project.source.columns) if project.keeps_source else 0 :], project.keeps_source)
+
+
+def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:
+    """Write a projection."""
+    columns, values, source = project.source.columns, project.values, pipeline.source
+    if is_quick(values, columns):
+        step, only_picks = project_step(project), all(isinstance(node, ColumnRef) for node in values)
+        pipeline.write(project.source, Flow(lambda batch: flow.take(batch.then(step)), flow.wanted, flow.skipped if only_picks else None))
+        return
+    compute = projecting(values, columns, pipeline.compile)
 
     async def extend(rows: Sequence[Row], run: Run) -> Sequence[Row]:
         return [row + more for row, more in zip(rows, await compute(rows, run))]
 
-    source = in_small_batches(source) if may_lengthen(values) else source
-    return through(source, extend if project.keeps_source else compute, is_lazy=has_effects(values))
+    def take(rows: str) -> None:
+        write_step(extend if project.keeps_source else compute, rows, project.columns, pipeline, flow, is_lazy=has_effects(values))
+
+    def take_small_batches(batch: Batch) -> None:
+        rows = source.assign(pipeline.rows(batch), "rest")
+        with source.block(f"while {rows} and {flow.wanted} > 0"):
+            part, made = source.assign(f"{rows}[:{size}]", "part"), source.assign("run.meter.long_bytes", "made")
+            source.line(f"{rows} = {rows}[{size}:]")
+            take(part)
+            source.line(f"{size} = {source.bind(next_batch_size, 'next_size')}({size}, len({part}), run.meter.long_bytes - {made})")
+
+    if may_lengthen(values):
+        size = pipeline.state("1", "size")
+        pipeline.write(project.source, Flow(take_small_batches, flow.wanted))
+    else:
+        pipeline.write(project.source, Flow(lambda batch: take(pipeline.rows(batch)), flow.wanted))
 
 
-def compile_distinct(distinct: Distinct, compile_: Compile) -> Producer:
-    """Compile DISTINCT."""
-    source, keys = compile_(distinct.source), projecting(distinct.keys, distinct.source.columns, compile_)
-    key_of = equality_key(list(map(type_of, distinct.keys)))
+def write_distinct(distinct: Distinct, pipeline: Pipeline, flow: Flow) -> None:
+    """Write DISTINCT."""
+    source, columns = pipeline.source, distinct.source.columns
+    keys = source.bind(projecting(distinct.keys, columns, pipeline.compile), "keys")
+    key_of, seen = source.bind(equality_key(list(map(type_of, distinct.keys))), "key"), source.assign(f"{source.bind(SeenRows, 'seen')}()")
 
-    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
-        seen = SeenRows()
+    def take(batch: Batch) -> None:
+        rows = pipeline.rows(batch)
+        flow.take(Batch(source.assign(f"{seen}.new({rows}, [*map({key_of}, await {keys}({rows}, run))])", "rows"), columns))
 
-        async def firsts(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-            return seen.new(rows, list(map(key_of, await keys(rows, run))))
+    pipeline.write(distinct.source, Flow(take, flow.wanted))
 
-        return through(source, firsts, is_lazy=False)(run, consume, wanted)
 
-    return produce
+def _write_counts(limit: Scalar | None, offset: Scalar | None, source: Source, compile_: Compile) -> str:
+    """Write LIMIT and OFFSET, and return the expression of both numbers."""
+    writer = AwaitingWriter(source, compile_)
+    skipped, most = ["None" if node is None else writer.value(node) for node in (offset, limit)]
+    return f"{source.bind(_checked_counts, 'checked')}({most}, {skipped})"
+
+
+def _checked_counts(most: int | None, skipped: int | None) -> tuple[int, int]:
+    if skipped is not None and skipped < 0:
+        raise InvalidOffsetError("OFFSET must not be negative")
+    if most is not None and most < 0:
+        raise InvalidLimitError("LIMIT must not be negative")
+    return ALL if most is None else most, skipped or 0
 
 
 def compile_counts(limit: Scalar | None, offset: Scalar | None, compile_: Compile) -> Callable[[Run], Awaitable[tuple[int, int]]]:
     """Compile LIMIT and OFFSET.  The function raises InvalidLimitError, InvalidOffsetError."""
-    limit_of, offset_of = (None if node is None else compile_awaited(node, (), compile_) for node in (limit, offset))
-
-    async def counts(run: Run) -> tuple[int, int]:
-        skipped = 0 if offset_of is None else await offset_of((), run) or 0
-        most = None if limit_of is None else await limit_of((), run)
-        if skipped < 0:
-            raise InvalidOffsetError("OFFSET must not be negative")
-        if most is not None and most < 0:
-            raise InvalidLimitError("LIMIT must not be negative")
-        return ALL if most is None else most, skipped
-
+    source = Source("counts", "run", is_async=True)
+    source.line(f"return {_write_counts(limit, offset, source, compile_)}")
+    counts: Callable[[Run], Awaitable[tuple[int, int]]] = source.function()
     return counts
 
 
-def compile_limit(limit: Limit, compile_: Compile) -> Producer:
-    """Compile LIMIT and OFFSET."""
-    source, counts = compile_(limit.source), compile_counts(limit.limit, limit.offset, compile_)
+def write_limit(limit: Limit, pipeline: Pipeline, flow: Flow) -> None:
+    """Write LIMIT and OFFSET."""
+    source = pipeline.source
+    counts = source.assign(_write_counts(limit.limit, limit.offset, source, pipeline.compile), "counts")
+    if limit.gives_skipped:
+        source.line(f"{counts} = {counts}[0] and min(sum({counts}), {ALL}), 0")
+    left, skipped = pipeline.state(f"{counts}[0]", "left"), pipeline.state(f"{counts}[1]", "skipped")
+    wanted = pipeline.state(demand := f"min({left}, {flow.wanted}) + {skipped}", "wanted")
 
-    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        left, skipped = await counts(run)
-        if limit.gives_skipped and left:
-            left, skipped = min(left + skipped, ALL), 0
+    def take(batch: Batch) -> None:
+        rows = pipeline.rows(batch)
+        given = source.assign(f"{rows}[{skipped} : {skipped} + {left}]", "rows")
+        source.line(f"{left}, {skipped} = {left} - len({given}), max({skipped} - len({rows}), 0)")
+        flow.take(Batch(given, limit.columns))
+        source.line(f"{wanted} = {demand}")
 
-        async def take(rows: Sequence[Row]) -> int:
-            nonlocal left, skipped, wanted
-            given = rows[skipped : skipped + left]
-            left, skipped = left - len(given), max(skipped - len(rows), 0)
-            if given:
-                wanted = await consume(given)
-            return min(left, wanted) + skipped
-
-        if left:
-            await source(run, take, min(left, wanted) + skipped)
-        return wanted
-
-    return produce
+    with source.block(f"if {left}"):
+        pipeline.write(limit.source, Flow(take, wanted, None if limit.offset is None else skipped))

@@ -6,38 +6,42 @@ from typing import Any
 from dsdb.sql.execute.operators import candidates, engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.partition_scans import compile_partition_scan
+from dsdb.sql.execute.operators.pipeline import Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.execute.operators.virtual_scans import compile_virtual_scan
 from dsdb.sql.execute.writes.mutate import compile_mutate
 from dsdb.sql.execute.writes.writing import compile_snapshot
 from dsdb.sql.plan import operators
 
-COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = {
-    operators.Values: steps.compile_values,
-    operators.Scan: scans.compile_scan,
+WRITERS: dict[type[operators.Operator], Callable[[Any, Pipeline, Flow], None]] = {
+    operators.Values: steps.write_values,
+    operators.Scan: scans.write_scan,
+    operators.Filter: steps.write_filter,
+    operators.Project: steps.write_project,
+    operators.Distinct: steps.write_distinct,
+    operators.Limit: steps.write_limit,
+    operators.NestedLoop: joins.write_nested_loop,
+    operators.HashJoin: joins.write_hash_join,
+}
+"""The operators that pass rows on, and share a generated function."""
+PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = {
     operators.PartitionScan: compile_partition_scan,
     operators.VirtualScan: compile_virtual_scan,
     operators.EngineQuery: engine.compile_engine_query,
     operators.Adaptive: engine.compile_adaptive,
     operators.CteScan: sets.compile_cte_scan,
-    operators.Filter: steps.compile_filter,
-    operators.Project: steps.compile_project,
     operators.ProjectSet: project_set.compile_project_set,
     operators.NextValues: next_values.compile_next_values,
     operators.Aggregate: groups.compile_aggregate,
     operators.Window: windows.compile_window,
     operators.EngineStep: engine.compile_engine_step,
     operators.Sort: groups.compile_sort,
-    operators.Distinct: steps.compile_distinct,
-    operators.Limit: steps.compile_limit,
     operators.ReadPresent: scans.compile_read_present,
     operators.With: sets.compile_with,
     operators.LockRows: locks.compile_lock_rows,
     operators.SkipLocked: candidates.compile_skip_locked,
     operators.Mutate: compile_mutate,
     operators.Snapshot: compile_snapshot,
-    operators.NestedLoop: joins.compile_nested_loop,
-    operators.HashJoin: joins.compile_hash_join,
     operators.MergeJoin: joins.compile_merge_join,
     operators.Append: sets.compile_append,
     operators.SetOperation: sets.compile_set_operation,
@@ -45,6 +49,4 @@ COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
 }
 
 
-def compile_operator(operator: operators.Operator) -> Producer:
-    """Compile an operator and those below it."""
-    return COMPILERS[type(operator)](operator, compile_operator)
+compile_operator = Compiler(WRITERS, PRODUCERS)

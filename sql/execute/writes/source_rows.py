@@ -67,7 +67,7 @@ class SourceRows:
         self.columns = tuple(map(ResultColumn, mutate.source.columns, mutate.source_types))
         self._trials = Trials(source, compile_) if isinstance(source, Adaptive) else None
         self._in_engine = source.in_engine if isinstance(source, Adaptive) else source if isinstance(source, EngineQuery) else None
-        self._by_rows = self._trials.by_rows if self._trials else None if self._in_engine else compile_(source)
+        self._by_rows = None if self._in_engine else compile_(source)
 
     async def read(self, run: Run) -> Found:
         """Return all rows.  Raises SqlErrors, PortError."""
@@ -102,10 +102,10 @@ class SourceRows:
                 result = Result("", columns=self._in_engine.results, rows=rows)
             found = await with_nextval(self._mutate.source, await table_of(result, execution), run)
         except NumericOutOfRangeError:
-            if self._by_rows is None or self._mutate.write.command == INSERT:
+            if self._trials is None or self._mutate.write.command == INSERT:
                 raise
             # A number has more digits than the engine supports.  The evaluator supports them all.
-            return await gathered(self._by_rows, run, self.columns)
+            return await gathered(self._trials.by_rows, run, self.columns)
         if len(found) > FOUND_ROWS_LOCKED_MAX:
             return found
         return [row for batch in found.to_batches() for row in rows_of_batch(batch, self.columns)]

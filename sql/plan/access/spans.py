@@ -27,7 +27,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.ir.evaluate import row_maker
+from dsdb.sql.ir.evaluate import ScalarWriter, row_maker
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Comparator, Comparison, InList, Or, Scalar, comparison, conjuncts_of, disjuncts_of
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, Value, constraint_of, fixed_value, values_for
@@ -39,6 +39,7 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import Bound
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, point_span
+from dsdb.storage.python_source import Source, tuple_of
 
 SPANS_MAX = 4_096
 """Spans of one access; where IN lists multiply to more, the last column stays in the residual."""
@@ -183,7 +184,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
                         if not (span := branch._span(rows, start, prefix, ends)).is_empty:
                             yield rows.key_codec.encode_prefix(prefix[:merged], start) if merged else start, span
         except ValueRangeError as error:
-            raise NumericOutOfRangeError(f'a value compared with the primary key of table "{self.table.name}": {error}') from error
+            raise self._error(error) from error
 
     def _span(self, rows: TableRows, start: bytes, prefix: tuple[Datum, ...], ends: Sequence[tuple[Bound | None, ...]]) -> Span:
         """Return the span of keys that begin with `start`, which ends before their columns.  ends: pairs of a lower and an upper bound."""
@@ -219,28 +220,31 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
     def key_finder(self) -> Callable[[Sequence[Datum]], list[bytes]]:
         """Return a function from parameters to the ascending keys of a point access.  It raises as `spans` does."""
         rows = rows_of(self.table)
+        if not self.is_point or self.branches or rows.buckets is not None or self.has_array or not (self.is_single or len(self.equal) == 1):
+            return lambda parameters: [span.start for span in self.spans(parameters)]
+        source = Source("keys", "parameters")
+        source.line("keys = []")
+        writer, first = ScalarWriter(source), self.equal[0]
+        if len(first) == 1:
+            self.write_key(source, [writer.called(value) for (value,) in self.equal], "keys.append({})")
+        else:
+            with source.block(f"for value in {source.bind(row_maker(first), 'values')}((), parameters)"):
+                self.write_key(source, ["value"], "keys.append({})")
+        source.line("return keys" if len(first) == 1 else "return sorted({*keys})")
+        find: Callable[[Sequence[Datum]], list[bytes]] = source.function()
+        return find
 
-        def of_spans(parameters: Sequence[Datum]) -> list[bytes]:
-            return [span.start for span in self.spans(parameters)]
+    def write_key(self, source: Source, terms: Sequence[str], statement: str) -> None:
+        """Write a statement with the whole key for some values in place of {}.  It runs unless one is NULL.  The index has no buckets."""
+        rows = rows_of(self.table)
+        key = f"{source.bind(rows.key_codec.encode, 'encode')}({tuple_of(terms)}, {source.bind(rows.prefix, 'prefix')})"
+        with source.block(f"if {' and '.join([f'{term} is not None' for term in terms])}"):
+            source.line(f"try: {statement.format(key)}")
+            caught, raised = source.bind(ValueRangeError, "out_of_range"), source.bind(self._error, "error")
+            source.line(f"except {caught} as error: raise {raised}(error) from error")
 
-        if not self.is_point or self.branches or rows.buckets is not None or self.has_array:
-            return of_spans
-        encode, start, values_of = rows.key_codec.encode, rows.prefix, row_maker([value for choices in self.equal for value in choices])
-
-        def of_one_row(parameters: Sequence[Datum]) -> list[bytes]:
-            key = values_of((), parameters)
-            try:
-                return [] if None in key else [encode(key, start)]
-            except ValueRangeError:
-                return of_spans(parameters)
-
-        def of_one_column(parameters: Sequence[Datum]) -> list[bytes]:
-            try:
-                return sorted({encode((found,), start) for found in values_of((), parameters) if found is not None})
-            except ValueRangeError:
-                return of_spans(parameters)
-
-        return of_one_row if self.is_single else of_one_column if len(self.equal) == 1 else of_spans
+    def _error(self, error: ValueRangeError) -> NumericOutOfRangeError:
+        return NumericOutOfRangeError(f'a value compared with the primary key of table "{self.table.name}": {error}')
 
 
 def is_one_value(values: Sequence[Value]) -> bool:

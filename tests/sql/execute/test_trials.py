@@ -1,6 +1,7 @@
 """The row executor's tries at a query cost little, and let other tasks run.  It takes over if the engine fails."""
 
 import contextlib
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -8,7 +9,7 @@ import trio
 
 from dsdb.sql.errors import DivisionByZeroError
 from dsdb.sql.execute.operators.engine import Trials
-from dsdb.sql.execute.operators.run import ALL, Consumer, Meter, Run
+from dsdb.sql.execute.operators.run import ALL, Meter, Run
 from dsdb.sql.plan.operators import Adaptive, Estimate
 from dsdb.sql.session.state.attempt import Pace
 from dsdb.sql.session.state.session_state import SessionState
@@ -22,13 +23,13 @@ def _tries(cost: int, runs: int) -> list[tuple[int, int]]:
     unused, tries = cast(Any, None), list[tuple[int, int]]()
     number = 0
 
-    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+    async def produce(run: Run, wanted: int) -> list:
         tries.append((number, run.meter.left))
         run.meter.spend(cost)
-        return wanted
+        return []
 
     adaptive = Adaptive(columns=(), estimate=Estimate(1e6, 1e6), by_rows=unused, in_engine=unused, budget=BUDGET, engine_runs=1)
-    trials = Trials(adaptive, lambda _: produce)
+    trials = Trials(adaptive, SimpleNamespace(rows=lambda _: produce))
     while (number := number + 1) <= runs:
         trio.run(trials.rows, Run(unused, (), unused, Meter(ALL, False, Pace())))
     return tries
