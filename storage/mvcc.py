@@ -25,6 +25,8 @@ from itertools import repeat
 from operator import add
 from typing import Protocol
 
+from msgspec.structs import astuple
+
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
@@ -34,12 +36,14 @@ from dsdb.storage.versions import (
     INTENT,
     INTENT_HEAD_BYTES,
     INTENT_SUFFIX,
+    NEVER_WRITTEN,
     NO_USER_KEY,
     SUFFIX_BYTES,
     SUFFIXES_END,
     TOMBSTONE,
     VALUE,
     KeyState,
+    Newest,
     View,
     decode_intent,
     decode_version,
@@ -88,7 +92,7 @@ def _first_version(reader: Reader, key: bytes, ts: Timestamp) -> Version | None:
 
 def get(reader: Reader, key: bytes, view: View) -> Version | None:
     """Return the version of a key that the view sees, which may be a tombstone.  Raises IntentsFoundError."""
-    ts, own, passable, committed, sequence = view
+    ts, own, passable, committed, sequence = astuple(view)
     found = _first_from(reader, key, INTENT_SUFFIX)
     if found is None:
         return None
@@ -154,33 +158,21 @@ def possibly_stored(reader: Reader, keys: Sequence[bytes]) -> set[bytes]:
     return found
 
 
-def newest(reader: Reader, key: bytes) -> Version | None:
-    """Return the newest version of a key, and ignore its intent."""
-    return _first_version(reader, key, MAX_TIMESTAMP)
-
-
-def newest_and_intent(reader: Reader, key: bytes) -> tuple[Version | None, Intent | None]:
+def newest(reader: Reader, key: bytes) -> Newest:
     """Return the newest version of a key, and its intent.  Without an intent this costs one seek."""
-    found = _first_from(reader, key, INTENT_SUFFIX)
+    found, intent = _first_from(reader, key, INTENT_SUFFIX), None
+    if found is not None and found[1][:1] == INTENT:
+        found, intent = _first_from(reader, key, version_suffix(Timestamp(MAX_TIMESTAMP - 1))), decode_intent(found[1])
     if found is None:
-        return None, None
-    if found[1][:1] == INTENT:
-        return _first_version(reader, key, MAX_TIMESTAMP), decode_intent(found[1])
-    return decode_version(*found), None
+        return NEVER_WRITTEN if intent is None else Newest(MIN_TIMESTAMP, None, intent)
+    ts, is_there = _head(*found)
+    return Newest(ts, found[1][1:] if is_there else None, intent)
 
 
 def key_state(reader: Reader, key: bytes) -> KeyState:
-    """Return the state of a key that a writer checks.  Without an intent this costs one seek."""
-    found = _first_from(reader, key, INTENT_SUFFIX)
-    if found is None:
-        return KeyState(MIN_TIMESTAMP, False, None)
-    intent = None
-    if found[1][:1] == INTENT:
-        intent = decode_intent(found[1])
-        found = _first_from(reader, key, version_suffix(Timestamp(MAX_TIMESTAMP - 1)))
-        if found is None:
-            return KeyState(MIN_TIMESTAMP, False, intent)
-    return KeyState(*_head(*found), intent)
+    """Return the state of a key that a writer checks."""
+    found = newest(reader, key)
+    return KeyState(found.ts, found.value is not None, found.intent)
 
 
 def key_states(reader: Reader, keys: Sequence[bytes]) -> list[KeyState]:
@@ -378,7 +370,7 @@ def changes(
     reader: Reader, span: Span, low: Timestamp, view: View, source: EntrySource = entries
 ) -> Iterator[tuple[bytes, Timestamp] | None]:
     """Search as `changed` does, one chunk at a time.  Yields None after a chunk without a change, and ends after the first change."""
-    high, own, passable, committed, _ = view
+    high, own, passable, committed, _ = astuple(view)
     if low >= high:
         return
     # MAX_TIMESTAMP has the suffix of the intent, which is not a version.

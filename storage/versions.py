@@ -71,7 +71,7 @@ class Intent(msgspec.Struct, frozen=True, array_like=True):
     """Sequences and values of earlier writes to the key, ascending, which a rollback may restore, or a reader at a mark may see."""
 
 
-class View(NamedTuple):
+class View(msgspec.Struct, frozen=True):
     """The state that a read sees: a timestamp, and how to treat intents at or below it."""
 
     ts: Timestamp
@@ -83,6 +83,19 @@ class View(NamedTuple):
     """Attempt id → commit timestamp, from its txn record.  Its intents are read as versions."""
     sequence: int | None = None
     """The reader sees its own writes only up to this sequence; None: all of them."""
+
+
+class Newest(msgspec.Struct, frozen=True, gc=False):
+    """The newest version of a key, and its intent."""
+
+    ts: Timestamp
+    """MIN_TIMESTAMP if the key has no version."""
+    value: bytes | None
+    """None if the key has no version, or was deleted."""
+    intent: Intent | None = None
+
+
+NEVER_WRITTEN = Newest(MIN_TIMESTAMP, None)
 
 
 class KeyState(NamedTuple):

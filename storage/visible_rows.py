@@ -1,5 +1,7 @@
 """Picks the rows that a scan sees from all versions and intents of its keys."""
 
+from msgspec.structs import astuple
+
 from dsdb.storage.versions import (
     EMPTY_FLAG,
     INTENT,
@@ -33,7 +35,7 @@ class VisibleRows:
     """
 
     def __init__(self, view: View, *, reverse: bool) -> None:
-        self._ts, self._own, self._passable, self._committed, self._sequence = view
+        self._ts, self._own, self._passable, self._committed, self._sequence = astuple(view)
         self._oldest_visible = version_suffix(view.ts)
         """The least suffix of the visible versions.  Newer versions have lower suffixes."""
         self._reverse = reverse

@@ -139,7 +139,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     garbage_chunk_rows: int = 8_192
     """Versions that one garbage collection command examines: about 10 ms of work."""
     column_cache_bytes: int = (512 << 20) + ROWS_CACHE_BYTES
-    """Cache of decompressed parts of columnar blocks, of columns as the query engine takes them, and of merged newer rows."""
+    """Cache of decompressed parts of columnar blocks, of columns as the query engine takes them, and of rows."""
     skipped_min: int = 32
     """Deleted keys in a row, or versions of one key, from which a scan seeks over them: reading so many costs as much as the seek."""
     folds: bool = True

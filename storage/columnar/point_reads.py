@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 
 from dsdb.storage import mvcc
-from dsdb.storage.columnar.blocks.block import FEW_ROWS, Blocks
+from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.columnar.format.key_run import WantedKeys
 from dsdb.storage.keys import Span
@@ -21,12 +21,15 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import (
     DELTA,
     INTENT_SUFFIX,
+    NEVER,
+    NEVER_WRITTEN,
     SUFFIX_BYTES,
     SUFFIXES_END,
     VALUE,
     Intent,
     IntentsFoundError,
     KeyState,
+    Newest,
     Version,
     View,
     decode_version,
@@ -37,18 +40,14 @@ from dsdb.storage.versions import (
 
 FEW_KEYS = 40
 """Up to this number of keys, searching each is faster than one search for all."""
+PERHAPS_DELETED = Newest(MIN_TIMESTAMP, None)
+"""Stands for a key without a row whose tombstone, if it has one, is too old to matter.  Finding it would load the history of a block."""
 
 
 def block_version(blocks: Blocks, key: bytes, ts: Timestamp) -> Version | None:
     """Return the newest version of a key at or below `ts` in a block; None if there is none."""
-    entry = blocks.entry_at(key)
-    if entry is None or key < entry.first_key or (not entry.history_rows and ts < entry.min_ts):
-        return None
-    for run in entry.each_run:
-        if (row := blocks.row_of(run, key)) is not None and (version_ts := blocks.version(run, row)) <= ts:
-            return Version(version_ts, blocks.row_values(run, [row])[0])
-    older = _older(blocks, entry, key, ts)
-    return None if older is None else decode_version(*older)
+    found = _in_blocks(blocks, [key], ts, NEVER).get(key)
+    return None if found is None else Version(found.ts, found.value)
 
 
 def _older(blocks: Blocks, entry: BlockEntry, key: bytes, ts: Timestamp) -> tuple[bytes, bytes] | None:
@@ -94,46 +93,50 @@ def get_many(blocks: Blocks, keys: Sequence[bytes], view: View) -> list[bytes | 
     if conflicting:
         raise IntentsFoundError(conflicting)
     if missing:
-        found_in_blocks = _block_values(blocks, sorted({keys[place] for place in missing}), view.ts)
+        found_in_blocks = _in_blocks(blocks, sorted({keys[place] for place in missing}), view.ts, view.ts)
         for place in missing:
-            values[place] = found_in_blocks.get(keys[place])
+            values[place] = found_in_blocks.get(keys[place], NEVER_WRITTEN).value
     return values
 
 
-def _block_values(blocks: Blocks, keys: Sequence[bytes], ts: Timestamp) -> dict[bytes, bytes]:
-    """Return the values that ascending keys have in blocks at `ts`.  A read of the present first looks among the cached rows."""
-    found: dict[bytes, bytes] = {}
-    at, cache = 0, blocks.cache
-    while at < len(keys) and (entry := blocks.entry_at(keys[at])) is not None:
-        begin, at = at, bisect_right(keys, entry.last_key, at)
-        if cache is None or ts < entry.max_ts or at - begin > FEW_ROWS:
-            found |= _values(blocks, entry, keys[begin:at], ts)
-            continue
-        known, others = cache.rows(entry), []
-        for key in keys[begin:at]:
-            if (value := known.get(key)) is None:
-                others.append(key)
-            else:
-                found[key] = value
-        if others and (built := _values(blocks, entry, others, ts)):
-            cache.keep_rows(entry, built)
-            found |= built
+def newest(blocks: Blocks, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP) -> dict[bytes, Newest]:
+    """Return the newest version and the intent of each key (ascending).  A key deleted at or below `since` may be PERHAPS_DELETED."""
+    found, missing, in_delta = {}, [], mvcc.possibly_stored(blocks.reader, keys)
+    for key in keys:
+        state = found[key] = mvcc.newest(blocks.reader, key) if key in in_delta else NEVER_WRITTEN
+        if state.ts == MIN_TIMESTAMP:
+            missing.append(key)
+            since = since if state.intent is None else MIN_TIMESTAMP
+    if missing:
+        for key, state in _in_blocks(blocks, missing, MAX_TIMESTAMP, since).items():
+            intent = found[key].intent
+            found[key] = state if intent is None else Newest(state.ts, state.value, intent)
     return found
 
 
-def _values(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes], ts: Timestamp) -> dict[bytes, bytes]:
-    """Return the values that ascending keys have at `ts` in the only block that can have them."""
-    values: dict[bytes, bytes] = {}
-    for run, places, rows in matches(blocks, entry, keys):
-        if ts < run.max_ts:
-            is_seen = [version <= ts for version in _versions(blocks, run, rows)]
-            places, rows = list(compress(places, is_seen)), list(compress(rows, is_seen))
-        values.update(zip(map(keys.__getitem__, places), blocks.row_values(run, rows)))
-    # At or above the newest version of a block, its history has only tombstones for keys without a row.
-    for key in keys if ts < entry.max_ts else ():
-        if key not in values and (older := _older(blocks, entry, key, ts)) and (value := decode_version(*older).value) is not None:
-            values[key] = value
-    return values
+def _in_blocks(blocks: Blocks, keys: Sequence[bytes], ts: Timestamp, since: Timestamp) -> dict[bytes, Newest]:
+    """Return the newest versions at or below `ts` that ascending keys have in blocks.  since: as for `newest`, and not above `ts`."""
+    found: dict[bytes, Newest] = {}
+    at = 0
+    while at < len(keys) and (entry := blocks.entry_at(keys[at])) is not None:
+        begin, at = bisect_left(keys, entry.first_key, at), bisect_right(keys, entry.last_key, at)
+        own = keys[begin:at]
+        for run, places, rows in matches(blocks, entry, own) if own else ():
+            versions = _versions(blocks, run, rows)
+            if ts < run.max_ts:
+                is_seen = [version <= ts for version in versions]
+                places, rows, versions = [*compress(places, is_seen)], [*compress(rows, is_seen)], [*compress(versions, is_seen)]
+            found.update(zip(map(own.__getitem__, places), map(Newest, versions, blocks.row_values(run, rows))))
+        for key in own if entry.history_rows else ():
+            if key in found:
+                continue
+            # At or above the newest version of a block, its history has only tombstones for keys without a row.
+            if since >= entry.max_ts:
+                found[key] = PERHAPS_DELETED
+            elif (older := _older(blocks, entry, key, ts)) is not None:
+                version = decode_version(*older)
+                found[key] = Newest(version.ts, version.value)
+    return found
 
 
 def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[BlockEntry, list[int], list[int]]]:
@@ -154,14 +157,10 @@ def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tu
 
 
 def _versions(blocks: Blocks, run: BlockEntry, rows: list[int]) -> list[Timestamp]:
+    if run.min_ts == run.max_ts:
+        return [run.max_ts] * len(rows)
     versions: list[Timestamp] = blocks.versions(run)[rows].tolist() if len(rows) > FEW_KEYS else [blocks.version(run, row) for row in rows]
     return versions
-
-
-def newest_and_intent(blocks: Blocks, key: bytes) -> tuple[Version | None, Intent | None]:
-    """Return the newest version of a key, and its intent (`mvcc.newest_and_intent`)."""
-    version, intent = mvcc.newest_and_intent(blocks.reader, key)
-    return (block_version(blocks, key, MAX_TIMESTAMP) if version is None else version), intent
 
 
 # ---- Conflict checks ----

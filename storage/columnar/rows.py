@@ -1,27 +1,30 @@
-"""Reads of rows, wherever their versions are stored: one interface with two implementations.
+"""Reads of rows, wherever their versions are stored: one interface with three implementations.
 
     Rows ─┬─ DeltaRows    all versions are in the delta                       (`mvcc`)
-          └─ FoldedRows   versions are in the delta and in blocks             (`point_reads`, `row_scan`)
+          ├─ FoldedRows   versions are in the delta and in blocks             (`point_reads`, `row_scan`)
+          └─ CachedRows   one of these for the live engine, behind the cache  (`row_cache`)
 
 Invariants:
-- Both return the same results.  DeltaRows is faster, but may only be used for spans without blocks.
+- All return the same results.  DeltaRows is faster, but may only be used for spans without blocks.
 - Reads of spans leave out dead spans and old versions (`skipping`), which changes no result.
 """
 
 from collections.abc import Iterator, Sequence
-from itertools import chain
+from itertools import chain, compress
+from operator import not_
 from typing import Protocol
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.dead_spans import DeadSpans, KnownDeadSpans
+from dsdb.storage.columnar.caches.row_cache import RowCache
 from dsdb.storage.columnar.scans import row_scan
 from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
-from dsdb.storage.versions import Intent, KeyState, Version, View
+from dsdb.storage.versions import KeyState, Newest, View
 
 RowChunk = tuple[list[bytes], list[bytes]]
 """User keys and row values."""
@@ -34,9 +37,6 @@ class Rows(Protocol):
 
     def get_many(self, keys: Sequence[bytes], view: View) -> list[bytes | None]:
         """Return the values of keys, in the same order; None for a key without a visible value.  Raises IntentsFoundError."""
-
-    def newest_and_intent(self, key: bytes) -> tuple[Version | None, Intent | None]:
-        """Return the newest version of a key, and its intent."""
 
     def key_states(self, keys: Sequence[bytes]) -> list[KeyState]:
         """Return the states of keys that a writer checks.  The keys must ascend."""
@@ -67,10 +67,6 @@ class DeltaRows:
     def get_many(self, keys: Sequence[bytes], view: View) -> list[bytes | None]:
         """Read the values of keys."""
         return mvcc.get_many(self._reader, keys, view)
-
-    def newest_and_intent(self, key: bytes) -> tuple[Version | None, Intent | None]:
-        """Read the newest version of a key, and its intent."""
-        return mvcc.newest_and_intent(self._reader, key)
 
     def key_states(self, keys: Sequence[bytes]) -> list[KeyState]:
         """Read what a writer must know of keys."""
@@ -110,9 +106,9 @@ class FoldedRows:
         """Read the values of keys."""
         return point_reads.get_many(self._blocks, keys, view)
 
-    def newest_and_intent(self, key: bytes) -> tuple[Version | None, Intent | None]:
-        """Read the newest version of a key, and its intent."""
-        return point_reads.newest_and_intent(self._blocks, key)
+    def newest(self, keys: Sequence[bytes]) -> list[Newest]:
+        """Read the newest versions and the intents of ascending keys."""
+        return list(point_reads.newest(self._blocks, keys).values())
 
     def key_states(self, keys: Sequence[bytes]) -> list[KeyState]:
         """Read what a writer must know of keys."""
@@ -143,6 +139,41 @@ class FoldedRows:
             row_scan.scan_rows(blocks, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source, only_keys=only_keys)
             for part in known.remaining(span, view.ts, reverse=reverse)
         )
+
+
+class CachedRows:
+    """Rows in the engine's current state.  The row cache answers for single keys, unless an intent or an older version decides."""
+
+    def __init__(self, stored: Rows, cache: RowCache) -> None:
+        self._stored = stored
+        self._cache = cache
+        self.newest, self.changes, self.scan = cache.newest, stored.changes, stored.scan
+
+    def get_many(self, keys: Sequence[bytes], view: View) -> list[bytes | None]:
+        """Read the values of keys."""
+        values: list[bytes | None] = []
+        undecided: list[int] = []
+        for state in self._cache.newest(keys, view.ts):
+            if state.ts > view.ts or state.intent is not None:
+                undecided.append(len(values))
+            values.append(state.value)
+        if undecided:
+            for place, value in zip(undecided, self._stored.get_many([keys[place] for place in undecided], view)):
+                values[place] = value
+        return values
+
+    def key_states(self, keys: Sequence[bytes]) -> list[KeyState]:
+        """Read what a writer must know of keys.  That needs no values, so it adds nothing to the cache."""
+        cached = self._cache.peek(keys)
+        stored = iter(self._stored.key_states(list(compress(keys, map(not_, cached)))) if None in cached else ())
+        return [next(stored) if state is None else KeyState(state.ts, state.value is not None, state.intent) for state in cached]
+
+    def changed(self, span: Span, low: Timestamp, view: View) -> Change | None:
+        """Find a change in a span."""
+        state = self._cache.peek(span[:1])[0] if span.end == span.start + b"\x00" else None
+        if state is not None and state.intent is None and state.ts <= low:
+            return None
+        return self._stored.changed(span, low, view)
 
 
 def _up_to_change(searches: Iterator[Iterator[Change | None]]) -> Iterator[Change | None]:

@@ -43,6 +43,7 @@ class RecordedBatch(msgspec.Struct, eq=False):
     """The calls of `note_freed`."""
     is_written: bool = False
     """Set by the engine when the batch is visible."""
+    only_moves: bool = False
     size_bytes: int = 0
     """Bytes of all keys and values."""
 

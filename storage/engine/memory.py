@@ -10,7 +10,6 @@ Invariants:
 - `crash` keeps all synced batches and a prefix of the later ones, as a power loss does with a log.
 """
 
-import contextlib
 import random
 import weakref
 from bisect import bisect_left
@@ -226,7 +225,7 @@ class MemoryEngine(_MemoryReader):
         self._snapshots: weakref.WeakValueDictionary[int, MemorySnapshot] = weakref.WeakValueDictionary()
         """Snapshots that may be open, by number, in the order of creation."""
         self._snapshots_made = 0
-        self._write_observer: WriteObserver = contextlib.nullcontext
+        self._write_observer: WriteObserver = lambda _: None
         self._unsynced: list[list[tuple[Family, bytes, bytes | None]]] = []
         """For each batch since the last sync, oldest first, the old values of the keys that it changed, in the order of the changes."""
 
@@ -243,13 +242,13 @@ class MemoryEngine(_MemoryReader):
         assert isinstance(batch, RecordedBatch), type(batch)
         assert not batch.is_written, "a batch is written once"
         self._require()
-        with self._write_observer(batch):
-            overwritten = self._apply(batch)
+        overwritten = self._apply(batch)
         for snapshot in self._held_snapshots():
             for family, key, before in overwritten:
                 snapshot.note(family, key, before)
         self._unsynced.append(overwritten)
         batch.is_written = True
+        self._write_observer(batch)
 
     def _apply(self, batch: RecordedBatch) -> list[tuple[Family, bytes, bytes | None]]:
         """Apply the changes of a batch.  Returns the old values, in the order of the changes."""

@@ -14,7 +14,6 @@ All functions raise only the errors of `dsdb.storage.errors`.
 
 import enum
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 
@@ -76,12 +75,15 @@ class DiskSpace(NamedTuple):
     """Size of the memtables."""
 
 
-WriteObserver: TypeAlias = Callable[[Any], AbstractContextManager[object]]
-"""Called with each batch before it becomes visible.  The engine enters the returned context manager, and leaves it after the write."""
+WriteObserver: TypeAlias = Callable[[Any], object]
+"""Called with each batch that has become visible, before `write` returns.  It must not raise."""
 
 
 class WriteBatch(Protocol):
     """Changes that are written together.  A batch is written once."""
+
+    only_moves: bool
+    """Set for a batch that changes no result of a read, as those of folding.  The caches of rows and of dead spans then ignore it."""
 
     def put(self, family: Family, key: bytes, value: bytes) -> None:
         """Set a key."""

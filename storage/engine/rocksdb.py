@@ -179,7 +179,7 @@ class RocksEngine:
         """The state since the last write."""
         self._snapshots: weakref.WeakSet[RocksSnapshot] = weakref.WeakSet()
         self._scans = _OpenScans()
-        self._write_observer: WriteObserver = contextlib.nullcontext
+        self._write_observer: WriteObserver = lambda _: None
         self._stalls = 0
         """Batches refused because RocksDB would have waited."""
 
@@ -321,7 +321,7 @@ class RocksEngine:
             else:
                 rocks_batch.delete_range(key, value, handles[family])
         try:
-            with self._write_lock, self._write_observer(batch):
+            with self._write_lock:
                 state = self._current
                 try:
                     state.end(families)
@@ -338,6 +338,7 @@ class RocksEngine:
             raise failure from None
         self._full = None
         batch.is_written = True
+        self._write_observer(batch)
 
     def _note_full(self, error: DiskFullError) -> None:
         self._full = str(error)

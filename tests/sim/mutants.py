@@ -32,6 +32,7 @@ from tests.sim import (
     notify_mutants,
     protocol_mutants,
     replay_mutants,
+    row_cache_mutants,
     schema_mutants,
     sequence_mutants,
     test_raft_sim,
@@ -68,6 +69,7 @@ def planted(first: int = 1) -> Iterator[Planted]:
     for mutant in (
         *protocol_mutants.MUTANTS,
         *dead_span_mutants.MUTANTS,
+        *row_cache_mutants.MUTANTS,
         *elastic_mutants.MUTANTS,
         *fold_mutants.MUTANTS,
         *ingest_mutants.MUTANTS,

@@ -11,12 +11,18 @@ Invariants:
 
 import math
 from collections import Counter
+from contextlib import suppress
 from typing import Any
+
+from msgspec.structs import replace
 
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
 from dsdb.kv.ids import RangeId
 from dsdb.oracle import Issuer
 from dsdb.raft.messages import ReplicaId
+from dsdb.storage.columnar import point_reads
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.errors import CorruptionError
 from dsdb.store.concurrency.latches import Latches
 from dsdb.store.evaluation.intents import RECORD_LATCHES
 from dsdb.store.leases.ticker import is_quiet
@@ -69,6 +75,7 @@ RARE_ELASTIC = (
     "rare: replica made anew",
 )
 """Rare events that a search with `--elastic` should see in addition."""
+COMPARED_ROWS = 16
 FORGOTTEN_S = 1.0
 """Simulated time within which a replica with work to do must get ticks."""
 
@@ -125,8 +132,9 @@ class Watch:
         hooks.wrap(receiver, "put_staged", self._put_staged)
 
     def look(self) -> None:
-        """Check the voters of leases, and that no replica waits for ever for ticks, now and every FORGOTTEN_S.  Raises Violation."""
+        """Check voters, row caches, and that no replica waits for ever for ticks, now and every FORGOTTEN_S.  Raises Violation."""
         self._check_voters()
+        self._check_row_caches()
         found = {
             (host.node_id, host.starts, replica.range_id)
             for host in self._hosts
@@ -138,6 +146,19 @@ class Watch:
             raise Violation(f"nobody wakes the replica of range {range_id} on node {node_id}, which has something to do")
         self._asleep = found
         self._heap.after(FORGOTTEN_S, self.look)
+
+    def _check_row_caches(self) -> None:
+        """Compare some entries of each row cache with the engine, other ones each time (rule 60)."""
+        for host in () if self._events["rare: value was changed at rest"] else self._hosts:
+            if host.node is not None:
+                cache = host.node.store._context.row_cache
+                step = len(cache) // COMPARED_ROWS + 1
+                keys = sorted([*cache._recent, *cache._older])[int(self._heap.now) % step :: step]
+                with suppress(CorruptionError):
+                    for cached, (key, stored) in zip(cache.peek(keys), point_reads.newest(Blocks(host.engine), keys).items()):
+                        # Folding may have collected a tombstone.
+                        if cached != stored and (stored.ts or replace(cached, ts=0) != stored):
+                            raise Violation(f"the row cache of node {host.node_id} has {cached} at {key!r}, its engine {stored}")
 
     def _check_voters(self) -> None:
         stores = [host.node.store for host in self._hosts if host.node is not None]

@@ -22,6 +22,7 @@ from tests.sim import (
     notify_mutants,
     protocol_mutants,
     replay_mutants,
+    row_cache_mutants,
     schema_mutants,
     sequence_mutants,
 )
@@ -45,7 +46,7 @@ PLANTED = (
     *schema_mutants.MUTANTS,
     *sequence_mutants.MUTANTS,
 )
-PLANTS = [*(mutant.plant for mutant in PLANTED), *dead_span_mutants.PLANTS]
+PLANTS = [*(mutant.plant for mutant in PLANTED), *dead_span_mutants.PLANTS, *row_cache_mutants.PLANTS]
 
 
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: f"{plant.__module__.rpartition('.')[2]}-{plant.__name__}")

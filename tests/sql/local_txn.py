@@ -195,7 +195,7 @@ class LocalTransaction:
             raise RowLockedError("locked", keys[locked.index(False)], is_late=wait is RowWait.WAIT)
         locks.update({key: self for key, is_locked in zip(keys, locked) if is_locked})
         ts = await self.read_timestamp()
-        if any(version is not None and version.ts > ts for version in (mvcc.newest(self.store.engine, key) for key in keys)):
+        if any(mvcc.newest(self.store.engine, key).ts > ts for key in keys):
             if self.isolation is Isolation.REPEATABLE_READ and not self._is_checked:
                 raise ConcurrentUpdateError("a row has changed since the transaction began", keys[0])
             await self.advance()
@@ -284,7 +284,7 @@ class LocalTransaction:
         return rows[:limit]
 
     def has_created(self, key: bytes) -> bool:
-        return key in self.writes and mvcc.newest(self.store.engine, key) is None
+        return key in self.writes and not mvcc.newest(self.store.engine, key).ts
 
     def expect_lookups(self, lookups):
         lookups()  # no row is on another node, but every plan must be able to tell its lookups

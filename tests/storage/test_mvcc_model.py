@@ -15,7 +15,7 @@ from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.keys import KEY_MAX, Span, key_after, point_span
 from dsdb.storage.mvcc import Intent, IntentsFoundError, Version
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
-from dsdb.storage.versions import KeyState, View
+from dsdb.storage.versions import KeyState, Newest, View
 
 TS_MAX = 12
 # No key is a prefix of another.  Some end in 00, some differ in length, and some are longer than DELTA's filter prefix.
@@ -76,6 +76,11 @@ def fill(engine: Engine, versions: Mapping[tuple[bytes, Timestamp], bytes | None
     engine.write(batch)
 
 
+def model_newest(versions: Versions, key: bytes, intent: Intent | None) -> Newest:
+    version = model_get(versions, key, MAX_TIMESTAMP)
+    return Newest(MIN_TIMESTAMP, None, intent) if version is None else Newest(version.ts, version.value, intent)
+
+
 def model_get(versions: Versions, key: bytes, ts: Timestamp) -> Version | None:
     at = max((at for of, at in versions if of == key and at <= ts), default=None)
     return None if at is None else Version(at, versions[key, at])
@@ -115,18 +120,14 @@ def test_point_reads_agree_with_the_model(
     passable = {OTHER: passed}
     fill(engine, versions, intents)
     several = sorted([*KEYS, b"absent"])
-    newest = [(model_get(versions, key, MAX_TIMESTAMP), intent_of(*intents[key]) if key in intents else None) for key in several]
-    assert [mvcc.newest_and_intent(engine, key) for key in several] == newest
-    standing = [
-        KeyState(MIN_TIMESTAMP, False, intent) if version is None else KeyState(version.ts, version.value is not None, intent)
-        for version, intent in newest
-    ]
+    newest = [model_newest(versions, key, intent_of(*intents[key]) if key in intents else None) for key in several]
+    assert [mvcc.newest(engine, key) for key in several] == newest
+    standing = [KeyState(state.ts, state.value is not None, state.intent) for state in newest]
     assert mvcc.key_states(engine, several) == standing
     assert mvcc.key_states(engine, several[:1]) == standing[:1]
     assert [mvcc.key_state(engine, key) for key in several] == standing
     conflicting = []
     for key in [*KEYS, b"absent"]:
-        assert mvcc.newest(engine, key) == model_get(versions, key, MAX_TIMESTAMP)
         assert mvcc.get_intent(engine, key) == (intent_of(*intents[key]) if key in intents else None)
         try:
             expected = model_read(versions, intents, key, ts, own, passed)
@@ -294,7 +295,7 @@ def test_resolving_an_intent_agrees_with_the_model(
         assert mvcc.get_intent(engine, key) is None
         if commit_ts is not None and at <= commit_ts:
             versions[key, commit_ts] = value
-        assert mvcc.newest(engine, key) == model_get(versions, key, MAX_TIMESTAMP)
+        assert mvcc.newest(engine, key) == model_newest(versions, key, mvcc.get_intent(engine, key))
     else:
         assert len(batch) == 0
 
@@ -392,7 +393,7 @@ def test_clearing_a_span_agrees_with_the_model(engine: Engine, versions: Version
     engine.write(batch)
     for key in KEYS:
         kept = not span.contains(key)
-        assert mvcc.newest(engine, key) == (model_get(versions, key, MAX_TIMESTAMP) if kept else None)
+        assert mvcc.newest(engine, key) == model_newest(versions if kept else {}, key, mvcc.get_intent(engine, key))
         assert (mvcc.get_intent(engine, key) is not None) == (kept and key in intents)
 
 

@@ -50,7 +50,7 @@ from dsdb.kv.requests import (
 )
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
-from dsdb.storage.columnar.rows import FoldedRows, Rows
+from dsdb.storage.columnar.rows import CachedRows, FoldedRows
 from dsdb.storage.columnar.scans.with_intents import WithIntents
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span, key_after, point_span
@@ -178,7 +178,7 @@ def require_written(replica: Replica) -> None:
         raise KvError(Unavailable(f"range {replica.range_id} waits until its disk takes writes"))
 
 
-def rows_seen_by(replica: Replica, view: View, span: Span) -> Rows:
+def rows_seen_by(replica: Replica, view: View, span: Span) -> CachedRows | FoldedRows:
     """Return a reader of a span's rows that includes the block intents which a view sees.  Do not use it across an await."""
     if not replica.machine.provisional or not (seen := intents_seen_by(replica, view, span)):
         return replica.rows

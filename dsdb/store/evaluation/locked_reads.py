@@ -47,16 +47,14 @@ def check(replica: Replica, request: LockedReadRequest) -> None:
 
 def have_rows(replica: Replica, keys: Sequence[bytes]) -> bool:
     """Tell whether the newest version of each key is a row."""
-    return all((version := replica.rows.newest_and_intent(key)[0]) is not None and version.value is not None for key in keys)
+    return all(state.value is not None for state in replica.rows.newest(keys))
 
 
 def newest_committed(replica: Replica, keys: Sequence[bytes]) -> Timestamp:
     """Return the timestamp of the last commit that is known to have written one of some keys."""
     newest = MIN_TIMESTAMP
-    for key in keys:
-        version, intent = replica.rows.newest_and_intent(key)
-        if version is not None:
-            newest = max(newest, version.ts)
+    for state in replica.rows.newest(keys):
+        newest, intent = max(newest, state.ts), state.intent
         if intent is not None and not intent.sequence and intent.ts <= (ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):
             newest = max(newest, ts)
     return newest
@@ -64,7 +62,7 @@ def newest_committed(replica: Replica, keys: Sequence[bytes]) -> Timestamp:
 
 def intents_of(replica: Replica, attempt: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, Intent]]:
     """Return the intents and block intents of an attempt on some keys."""
-    found = [(key, replica.rows.newest_and_intent(key)[1]) for key in keys]
+    found = [(key, state.intent) for key, state in zip(keys, replica.rows.newest(keys))]
     found += replica.machine.provisional.foreign_at(keys, None)
     return [(key, intent) for key, intent in found if intent is not None and intent.attempt_id == attempt]
 
@@ -143,15 +141,12 @@ def _newest(
     provisional, is_sharing = replica.machine.provisional, request.mode is LockMode.KEY_SHARE
     met = provisional.foreign_at(keys, attempt, passes_changes=is_sharing)
     values: dict[bytes, bytes | None] = {}
-    for key in keys:
+    for key, state in zip(keys, rows.newest(keys)):
         # Wait also for a write above `ts`: after it, this read would have to be repeated.
         latch = latches.blocking_key(key, MAX_TIMESTAMP)
         if latch is not None:
             raise Blocked(latch)
-        version, intent = rows.newest_and_intent(key)
-        if version is not None:
-            newest = max(newest, version.ts)
-            values[key] = version.value
+        newest, values[key], intent = max(newest, state.ts), state.value, state.intent
         if intent is None:
             continue
         if not intent.sequence and intent.ts <= (commit_ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):

@@ -391,11 +391,10 @@ class Folding:
 
     async def _write(self, replica: Replica, machine: StateMachine, stamp: tuple[int, int], batch: WriteBatch, grown: int) -> bool:
         """Write a batch, unless its range has changed."""
-        context = self._context
+        context, batch.only_moves = self._context, True
         while self._may_fold(replica) and replica.machine is machine and _stamp(replica) == stamp:
             try:
-                with context.dead_spans.moving(batch):
-                    machine.write_folded(context.engine.write, batch, grown)
+                machine.write_folded(context.engine.write, batch, grown)
             except WriteStallError:
                 await trio.sleep(context.config.stall_backoff_s)
                 continue

@@ -38,7 +38,7 @@ from dsdb.kv.requests import CommitReply, Reply
 from dsdb.raft.messages import NO_REPLICA, MembershipChange, ReplicaId
 from dsdb.raft.node import RaftNode
 from dsdb.raft.ready import Role
-from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
+from dsdb.storage.columnar.rows import CachedRows, DeltaRows, FoldedRows, Rows
 from dsdb.storage.engine.port import EngineSnapshot, Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
@@ -178,7 +178,7 @@ class Replica(Leaseholder):
             self.has_blocks = True
 
     @property
-    def rows(self) -> Rows:
+    def rows(self) -> CachedRows:
         """Return a reader of the current rows, in row storage and blocks.  Do not use it across an await."""
         return self.context.folded_rows if self.has_blocks else self.context.delta_rows
 

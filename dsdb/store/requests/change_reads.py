@@ -12,6 +12,7 @@ from itertools import chain
 from typing import NamedTuple
 
 import trio
+from msgspec.structs import replace
 
 from dsdb.kv.change_requests import ChangesReply, ChangesRequest
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
@@ -128,7 +129,7 @@ class ChangeReads:
         """Add the values at `after` of the keys that were read completely, up to the limit of bytes."""
         unfinished = None if place is None or place == _end_of(place[:-SUFFIX_BYTES]) else place[:-SUFFIX_BYTES]
         rows = FoldedRows(self._context.blocks_of(snapshot))
-        base_view = view._replace(ts=request.after)
+        base_view = replace(view, ts=request.after)
         until = self._context.clock.now() + PIECE_S
         complete = _Versions([], [], [])
         size = begin = 0

@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from dsdb.env.clock import Clock
@@ -14,7 +14,8 @@ from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.caches.dead_spans import DeadSpans
-from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
+from dsdb.storage.columnar.caches.row_cache import RowCache
+from dsdb.storage.columnar.rows import CachedRows, DeltaRows, FoldedRows
 from dsdb.storage.columnar.scans.with_intents import SnapshotWithIntents
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.freed_spans import FreedSpans
@@ -98,10 +99,13 @@ class StoreContext:
         self.dead_spans = DeadSpans(config.skipped_min)
         """Spans in which all rows are deleted, which reads skip (rule 46)."""
         self.freed_spans = FreedSpans()
-        engine.observe_writes(self._noting)
         self.blocks = Blocks(engine, self.column_cache)
         """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
-        self.delta_rows, self.folded_rows = DeltaRows(engine, self.dead_spans), FoldedRows(self.blocks, self.dead_spans)
+        self.row_cache = RowCache(self.blocks, self.column_cache)
+        """The newest versions of the keys that were lately read (rule 60)."""
+        engine.observe_writes(self._note_write)
+        self.delta_rows = CachedRows(DeltaRows(engine, self.dead_spans), self.row_cache)
+        self.folded_rows = CachedRows(FoldedRows(self.blocks, self.dead_spans), self.row_cache)
         """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
         self.deadlines, self.commit_latency = Deadlines(), CommitLatency()
         self.waits = WaitGraph()
@@ -144,12 +148,13 @@ class StoreContext:
         self.txn_pusher: TxnPusher = _NoTxnPusher()
         """Resolves intents of other transactions; set by the node."""
 
-    def _noting(self, batch: RecordedBatch) -> AbstractContextManager[object]:
-        """Tell the caches about a write."""
+    def _note_write(self, batch: RecordedBatch) -> None:
+        """Tell the caches about a write.  Every change of a row, an intent or a block passes here."""
+        self.row_cache.note_write(batch)
         self.dead_spans.note_write(batch)
+        self.column_cache.writes.note_write(batch)
         if batch.freed:
             self.freed_spans.add(batch.freed)
-        return self.column_cache.writes.noting(batch)
 
     def note_applied(self, range_id: RangeId) -> None:
         """Have the background tasks visit a range in which something was applied."""

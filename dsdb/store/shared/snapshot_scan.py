@@ -3,6 +3,8 @@
 from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
 
+from msgspec.structs import replace
+
 from dsdb.kv.errors import KvError
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
@@ -54,7 +56,7 @@ class SnapshotScan:
 
     def hide_writes_above(self, sequence: int) -> None:
         """Read the attempt's flushed writes as they were at a sequence (rule 35)."""
-        self.view = self.view._replace(sequence=sequence)
+        self.view = replace(self.view, sequence=sequence)
 
     def chunks(self, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[tuple[list[bytes], list[bytes]]]:
         """Yield the keys and values that are live at the timestamp, in order, some thousand at a time.

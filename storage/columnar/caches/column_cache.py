@@ -1,7 +1,6 @@
 """The column cache of a store: all that reads have decompressed, decoded or merged, in one budget of bytes.
 
     page, chunk, directory entry        of a block                          point reads and scans
-    rows that were read by key          of a block                          point reads
     column as the engine takes it       of a block                          scans
     merged delta                        of a segment (`write_tracker`)      the newest rows above a block, as scans need them
     column, record batch                of a merged region                  the block's own column, or a copy with replaced values
@@ -13,12 +12,12 @@ Invariants:
   no write has touched its segment.  So nothing is ever invalidated one by one.
 - A value that is found by the identity of an object, its owner, does not keep that object alive, and is dropped after it.
 
-For one thread, except for `writes`.
+For one thread.
 """
 
 import weakref
 from collections import OrderedDict, deque
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Hashable, Sequence
 from typing import Any, Generic, NamedTuple, TypeVar
 
 import pyarrow as pa
@@ -33,10 +32,6 @@ FORMS_MAX = 1 << 14
 """Known forms; beyond that the cache forgets all."""
 SIGNATURES_PART = 4
 """Signatures take at most one in so many bytes.  Only other signatures push them out, because a search needs all, and they are small."""
-ROWS_PART = 16
-"""The same for rows by key.  They must not push out their pages, which are smaller and cost far more to load."""
-_KEYED_ROW_BYTES = 128
-"""Memory of such a row beside its key and value."""
 _ENTRY_FACTOR = 8
 """Memory of a decoded directory entry, in relation to its stored bytes."""
 _ARRAY_BYTES, _BATCH_BYTES, _REQUEST_BYTES, _CHUNK_BYTES = 256, 1024, 256, 128
@@ -91,9 +86,8 @@ class ColumnCache:
     def __init__(self, bytes_max: int = CACHE_BYTES_DEFAULT) -> None:
         self._values: LruCache[Any] = LruCache(bytes_max)
         self._signatures: LruCache[Any] = LruCache(bytes_max // SIGNATURES_PART)
-        self._rows: LruCache[tuple[dict[bytes, bytes], int]] = LruCache(bytes_max // ROWS_PART)
-        """For each block, values by key, and their size."""
-        self._bytes_max = bytes_max
+        self.bytes_max = bytes_max
+        self._lent_bytes = 0
         self._forms: dict[Any, int] = {}
         self._orphans: deque[Hashable] = deque()
         """Keys of the values whose owners were freed since the last `_keep_of`.  Any thread may add to them."""
@@ -102,7 +96,7 @@ class ColumnCache:
     @property
     def size_bytes(self) -> int:
         """Return about how much memory it holds."""
-        return self._values.size_bytes + self._signatures.size_bytes + self._rows.size_bytes
+        return self._values.size_bytes + self._signatures.size_bytes
 
     # ---- Parts of blocks, as they are stored ----
 
@@ -133,24 +127,12 @@ class ColumnCache:
     def keep_signatures(self, identity: Hashable, signatures: Any, size_bytes: int) -> None:
         """Cache the signatures of a block's vectors."""
         self._signatures.put(identity, signatures, size_bytes)
-        self._share_budget()
+        self.lend(self._lent_bytes)
 
-    def rows(self, entry: BlockEntry) -> Mapping[bytes, bytes]:
-        """Return the values of those current rows of a block that were lately read by key."""
-        found = self._rows.get((entry.last_key, entry.generation, entry.rows_crc))
-        return {} if found is None else found[0]
-
-    def keep_rows(self, entry: BlockEntry, rows: Mapping[bytes, bytes]) -> None:
-        """Cache further current rows of a block."""
-        identity = entry.last_key, entry.generation, entry.rows_crc
-        known, size_bytes = self._rows.get(identity) or ({}, _BATCH_BYTES)
-        known.update(rows)
-        size_bytes += sum(map(len, rows)) + sum(map(len, rows.values())) + len(rows) * _KEYED_ROW_BYTES
-        self._rows.put(identity, (known, size_bytes), size_bytes)
-        self._share_budget()
-
-    def _share_budget(self) -> None:
-        self._values.bytes_max = self._bytes_max - self._signatures.size_bytes - self._rows.size_bytes
+    def lend(self, size_bytes: int) -> None:
+        """Leave so many bytes of the budget to the row cache."""
+        self._lent_bytes = size_bytes
+        self._values.bytes_max = self.bytes_max - self._signatures.size_bytes - size_bytes
 
     # ---- Merged deltas ----
 

@@ -10,7 +10,7 @@ its whole history above that of the readers that began a moment earlier.
 Invariants:
 - No key of a dead span has an intent, a version above `since`, or a value as its newest version, in the delta or in a block.  So a read
   at or above `since` finds no row there, and a refresh from `since` or above finds no change.
-- The engine reports each write before it is visible.  Removing versions revives no row, so only added versions, intents and blocks count.
+- The engine reports each write before the next read.  Removing versions revives no row, so only added versions, intents and blocks count.
 - A span that a reader found in an engine snapshot is added without the keys that were written since.
 - The spans are a cache of one store: limited, never stored or sent, and empty after a start.
 
@@ -20,14 +20,13 @@ For the event loop only.
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 from itertools import islice
 from operator import attrgetter
 from typing import NamedTuple
 
 from dsdb.storage.columnar.format.directory_entry import first_key_of
 from dsdb.storage.engine.batch import Change, RecordedBatch
-from dsdb.storage.engine.port import Family, WriteBatch
+from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import DELTA, SUFFIX_BYTES
@@ -111,7 +110,6 @@ class DeadSpans:
         """The keys that were written last, back to the last write of a block or a span at most."""
         self.written = 0
         """Counts written keys, blocks and spans."""
-        self._moving: WriteBatch | None = None
 
     def __len__(self) -> int:
         return len(self._spans)
@@ -122,18 +120,9 @@ class DeadSpans:
 
     # ---- Writes ----
 
-    @contextmanager
-    def moving(self, batch: WriteBatch) -> Iterator[None]:
-        """Ignore the write of a batch that only moves or removes versions, as folding does."""
-        self._moving = batch
-        try:
-            yield
-        finally:
-            self._moving = None
-
     def note_write(self, batch: RecordedBatch) -> None:
         """Forget the keys that a batch writes."""
-        if batch is self._moving:
+        if batch.only_moves:
             return
         keys: list[bytes] = []
         for change, family, key, value in batch.changes:

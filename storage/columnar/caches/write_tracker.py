@@ -1,22 +1,20 @@
 """Tracks the last write to each segment of a store's index, so that readers validate cached data and writers invalidate nothing.
 
-    engine ── begin(batch) ─▶ notes which segments the batch changes ── end ─▶ write number + 1
+    engine ── note_write(batch) ─▶ write number + 1, for the segments that the batch has changed
     scan   ── takes the write number, then freezes the engine, then asks for segments
 
 A segment holds the keys behind one block up to the end of the next, or behind the last one.  Each known segment has the number of the last
-write that changed it, noted before anybody can see that write.
+write that changed it.
 
 Invariants:
 - A reader that takes the write number before it freezes the engine sees every write up to that number.
 - Segments do not overlap.
 
-Any thread that writes may call `begin` and `end`, one batch at a time.  The rest is for the event loop alone.
+For the event loop only.
 """
 
-import threading
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator
-from types import TracebackType
 
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, first_key_of
 from dsdb.storage.engine.batch import Change, RecordedBatch
@@ -53,58 +51,43 @@ class Segment:
 
 
 class WriteTracker:
-    """Tracks the writes of one store; an `engine.port.WriteObserver`."""
+    """Tracks the writes of one store."""
 
     def __init__(self, on_forgotten: Callable[[Segment], None]) -> None:
         """on_forgotten: told each segment that is no longer known."""
         self._on_forgotten = on_forgotten
-        self._lock = threading.Lock()
         self._ends: list[bytes] = []
         self._segments: dict[bytes, Segment] = {}
         """By their ends."""
         self.number = 0
-        """Of the last write that is complete."""
-        self._begun = 0
-        """Of the last write that began."""
+        """Of the last write."""
 
     # ---- Writers ----
 
-    def noting(self, batch: RecordedBatch) -> "WriteTracker":
-        """Implement `port.WriteObserver`."""
-        self.begin(batch)
-        return self
-
-    def __enter__(self) -> "WriteTracker":
-        return self
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
-        self.end()
-
-    def begin(self, batch: RecordedBatch) -> None:
-        """Note which segments a batch changes, before anybody can see it."""
-        with self._lock:
-            number = self._begun = self.number + 1
-            if not self._ends:
-                return
-            segment: Segment | None = None
-            for change, family, key, value in batch.changes:
-                if family not in _TRACKED:
+    def note_write(self, batch: RecordedBatch) -> None:
+        """Note which segments a batch has changed."""
+        number = self.number = self.number + 1
+        if not self._ends:
+            return
+        segment: Segment | None = None
+        for change, family, key, value in batch.changes:
+            if family not in _TRACKED:
+                continue
+            if change is Change.DELETE_RANGE:
+                # The bounds are stored keys, perhaps with a timestamp at the end.  Without it they are lower and cover more.
+                self._note_between(key[:-SUFFIX_BYTES], value, number)
+                continue
+            if family is Family.INDEX and change is Change.PUT:
+                # A new block may begin in segments without a block, and end behind them.
+                self._note_between(first_key_of(value), key, number)
+                continue
+            user_key = user_key_of(key) if family is Family.DELTA else key
+            if segment is None or not segment.start <= user_key < segment.end:
+                at = bisect_right(self._ends, user_key)
+                segment = self._segments[self._ends[at]] if at < len(self._ends) else None
+                if segment is None or user_key < segment.start:
                     continue
-                if change is Change.DELETE_RANGE:
-                    # The bounds are stored keys, perhaps with a timestamp at the end.  Without it they are lower and cover more.
-                    self._note_between(key[:-SUFFIX_BYTES], value, number)
-                    continue
-                if family is Family.INDEX and change is Change.PUT:
-                    # A new block may begin in segments without a block, and end behind them.
-                    self._note_between(first_key_of(value), key, number)
-                    continue
-                user_key = user_key_of(key) if family is Family.DELTA else key
-                if segment is None or not segment.start <= user_key < segment.end:
-                    at = bisect_right(self._ends, user_key)
-                    segment = self._segments[self._ends[at]] if at < len(self._ends) else None
-                    if segment is None or user_key < segment.start:
-                        continue
-                segment.last_write = number
+            segment.last_write = number
 
     def _note_between(self, start: bytes, end: bytes, number: int) -> None:
         for at in range(bisect_left(self._ends, start), len(self._ends)):
@@ -113,11 +96,6 @@ class WriteTracker:
                 break
             segment.last_write = number
 
-    def end(self) -> None:
-        """Count the batch that began: it is visible now, or failed."""
-        with self._lock:
-            self.number = self._begun
-
     # ---- Readers ----
 
     def segment(self, start: bytes, end: bytes, entry: BlockEntry | None) -> Segment | None:
@@ -125,17 +103,16 @@ class WriteTracker:
         known = self._segments.get(end)
         if known is not None and known.is_of(start, entry):
             return known
-        with self._lock:
-            if len(self._ends) >= SEGMENTS_MAX:
-                self._forget(range(len(self._ends)))
-            first = last = bisect_right(self._ends, start)
-            while last < len(self._ends) and self._segments[self._ends[last]].start < end:
-                last += 1
-            if entry is None and any(self._segments[self._ends[at]].entry is not None for at in range(first, last)):
-                return None
-            self._forget(range(first, last))
-            made = self._segments[end] = Segment(start, end, entry, self._begun)
-            insort(self._ends, end)
+        if len(self._ends) >= SEGMENTS_MAX:
+            self._forget(range(len(self._ends)))
+        first = last = bisect_right(self._ends, start)
+        while last < len(self._ends) and self._segments[self._ends[last]].start < end:
+            last += 1
+        if entry is None and any(self._segments[self._ends[at]].entry is not None for at in range(first, last)):
+            return None
+        self._forget(range(first, last))
+        made = self._segments[end] = Segment(start, end, entry, self.number)
+        insort(self._ends, end)
         return made
 
     def _forget(self, places: range) -> None:

@@ -6,11 +6,9 @@ import pyarrow as pa
 import pytest
 
 from dsdb.storage import mvcc
-from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
-from dsdb.storage.columnar.blocks.row_builder import RowBuilder
 from dsdb.storage.columnar.caches import write_tracker
-from dsdb.storage.columnar.caches.column_cache import CachedBatch, ColumnCache, MergedDelta
+from dsdb.storage.columnar.caches.column_cache import CachedBatch, ColumnCache
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.scans import engine_scan, merge, regions
@@ -38,7 +36,7 @@ class World:
     def __init__(self, keys: Sequence[bytes] = KEYS, rows_max: int = 5) -> None:
         self.engine = MemoryEngine()
         self.cache = ColumnCache()
-        self.engine.observe_writes(self.cache.writes.noting)
+        self.engine.observe_writes(self.cache.writes.note_write)
         self.ts = 10
         self.put(dict.fromkeys(keys, 0))
         batch = self.engine.new_batch()
@@ -66,34 +64,6 @@ class World:
 @pytest.fixture
 def world() -> World:
     return World()
-
-
-def test_rows_read_by_key_are_built_once_and_follow_their_block(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    def read(ts: int) -> list[int | None]:
-        values = point_reads.get_many(Blocks(world.engine, world.cache), [*KEYS[:3], b"k005"], View(Timestamp(ts)))
-        return [value and codec_for(LAYOUT).decode(value)[0] for value in values]
-
-    assert read(11) == [0, 0, 0, None]
-    with monkeypatch.context() as patch:
-        patch.delattr(RowBuilder, "values")
-        assert read(11) == [0, 0, 0, None]
-    assert read(10) == [None] * 4
-    world.put({KEYS[0]: 1, KEYS[1]: None})
-    assert read(12) == [1, None, 0, None]
-    batch = world.engine.new_batch()
-    fold(Blocks(world.engine), batch, SPAN, Timestamp(12), Timestamp(1), {1: LAYOUT}, blocks_max=10, rows_max=5, versions_max=100)
-    world.engine.write(batch)
-    assert mvcc.is_surely_empty(world.engine, SPAN)
-    assert [read(12), read(11), read(12)] == [[1, None, 0, None], [0, 0, 0, None], [1, None, 0, None]]
-
-
-def test_rows_read_by_key_stay_within_their_part_of_the_cache() -> None:
-    keys = [b"k%04d" % number for number in range(2_000)]
-    world, cache = World(keys, rows_max=200), ColumnCache(1 << 20)
-    blocks = Blocks(world.engine, cache)
-    for at in range(0, len(keys), 50):
-        assert None not in point_reads.get_many(blocks, keys[at : at + 50], View(Timestamp(11)))
-    assert 0 < sum(len(cache.rows(entry)) for entry in blocks.entries(SPAN)) < 500
 
 
 def merge_counts(world: World, monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
@@ -140,22 +110,6 @@ def test_a_reader_of_an_old_snapshot_does_not_change_later_answers(world: World)
     assert world.numbers(later)[0] == 7
 
 
-def test_a_segment_is_not_cached_while_a_write_is_in_progress(world: World) -> None:
-    """Folding writes from another thread."""
-    entry = next(Blocks(world.engine).entries(SPAN))
-    batch = world.engine.new_batch()
-    mvcc.put(batch, KEYS[0], Timestamp(50), None)
-    writes = world.cache.writes
-    writes.begin(batch)
-    number = writes.number
-    segment = writes.segment(SPAN.start, entry.last_key + b"\x00", entry)
-    assert segment is not None
-    world.cache.keep_merged(segment, number, MergedDelta(Timestamp(1), [], 10))
-    writes.end()
-    assert world.cache.merged(segment, number, Timestamp(99)) is None
-    assert world.cache.merged(segment, writes.number, Timestamp(99)) is None
-
-
 def test_cached_rows_do_not_hide_an_intent(world: World) -> None:
     world.numbers()
     batch = world.engine.new_batch()
@@ -189,7 +143,7 @@ def test_a_range_deletion_invalidates_segments(world: World) -> None:
 
 def test_the_cache_keeps_to_its_size(world: World) -> None:
     world.cache = ColumnCache(400)
-    world.engine.observe_writes(world.cache.writes.noting)
+    world.engine.observe_writes(world.cache.writes.note_write)
     world.put(dict.fromkeys(KEYS[::5], 1))
     for _ in range(3):
         assert sum(world.numbers()) == 4

@@ -33,17 +33,7 @@ from dsdb.storage.engine.port import Engine, Family, WriteBatch
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.keys import KEY_MAX, Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.storage.versions import (
-    INTENT,
-    TOMBSTONE,
-    VALUE,
-    Intent,
-    IntentsFoundError,
-    KeyState,
-    View,
-    suffix_ts,
-    version_suffix,
-)
+from dsdb.storage.versions import INTENT, TOMBSTONE, VALUE, Intent, IntentsFoundError, KeyState, Newest, View, suffix_ts, version_suffix
 from dsdb.store.maintenance.range_checksum import VersionFilter
 from tests.seeds import seeds
 from tests.storage.merged_rows import merge_rows
@@ -106,7 +96,7 @@ class World(NamedTuple):
     @classmethod
     def made(cls, plain: Engine, tiers: Engine, *, cache_bytes: int) -> "World":
         cache = ColumnCache(cache_bytes)
-        tiers.observe_writes(cache.writes.noting)
+        tiers.observe_writes(cache.writes.note_write)
         return cls(plain, tiers, cache)
 
     def blocks(self) -> Blocks:
@@ -471,11 +461,9 @@ def _ask_for_changes(history: History, question: Question) -> None:
         version = mvcc.get(history.world.plain, key, View(ts, passable={OTHER: ts, OWN: ts}))
         assert version is not None
         assert version.ts == ts
-    for key in KEYS:
-        version, intent = point_reads.newest_and_intent(history.world.blocks(), key)
-        plain_version, plain_intent = mvcc.newest_and_intent(history.world.plain, key)
-        assert intent == plain_intent
-        assert _unless_collected(version, history.threshold) == _unless_collected(plain_version, history.threshold)
+    for key, state in point_reads.newest(history.world.blocks(), KEYS).items():
+        plain = mvcc.newest(history.world.plain, key)
+        assert state == plain or (plain.value is None and plain.ts <= history.threshold and state == Newest(0, None, plain.intent))
     standing = point_reads.key_states(history.world.blocks(), [*KEYS, b"zz"])
     assert [*chain(*(point_reads.key_states(history.world.blocks(), [key]) for key in [*KEYS, b"zz"]))] == standing
     for one, other in zip(standing, mvcc.key_states(history.world.plain, [*KEYS, b"zz"])):

@@ -1,7 +1,6 @@
 """Reads that skip dead spans and old versions return what a plain scan returns, and read few entries (rule 46)."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -59,11 +58,11 @@ class Table:
         """Has the same versions, never folded or collected."""
         self.clock = self.resolved = self.threshold = Timestamp(10)
         self.intents: dict[bytes, Intent] = {}
-        engine.observe_writes(self._noting)
+        engine.observe_writes(self._note_write)
 
-    def _noting(self, batch: RecordedBatch) -> AbstractContextManager[object]:
+    def _note_write(self, batch: RecordedBatch) -> None:
         self.dead.note_write(batch)
-        return self.cache.writes.noting(batch)
+        self.cache.writes.note_write(batch)
 
     @property
     def has_blocks(self) -> bool:
@@ -116,8 +115,8 @@ class Table:
         while start is not None:
             batch = self.engine.new_batch()
             start = fold(Blocks(self.engine), batch, ALL, self.resolved, self.threshold, LAYOUTS, start=start, rows_max=rows_max).resume
-            with self.dead.moving(batch):
-                self.engine.write(batch)
+            batch.only_moves = True
+            self.engine.write(batch)
 
     def collect(self) -> None:
         threshold = self.threshold = self.resolved
@@ -133,6 +132,7 @@ class Table:
             source, batch = MemoryEngine(), self.engine.new_batch()
             self.put(numbers, engines=[source, self.plain])
             fold(Blocks(source), batch, span, self.clock, self.threshold, LAYOUTS)
+            batch.changes = [change for change in batch.changes if change[1] is not Family.DELTA]
             self.engine.write(batch)
 
     def clear(self) -> None:

@@ -176,7 +176,7 @@ def test_the_rows_of_block_intents_are_read_as_single_intents(seed: int) -> None
     assert reader.multi_get(Family.DELTA, [key + INTENT_SUFFIX for key in KEYS]) == [
         twins.plain.get(Family.DELTA, key + INTENT_SUFFIX) for key in KEYS
     ]
-    assert [rows.newest_and_intent(key) for key in KEYS] == [plain.newest_and_intent(key) for key in KEYS]
+    assert rows.newest(KEYS) == [mvcc.newest(twins.plain, key) for key in KEYS]
     views = [View(twins.ts, ATTEMPT, sequence=sequence) for sequence in (1, 3)] + [View(twins.ts, ATTEMPT)]
     views += [View(ts, committed={ATTEMPT: Timestamp(twins.ts + 1)}) for ts in (twins.ts, MAX_TIMESTAMP - 1)]
     for view in views:

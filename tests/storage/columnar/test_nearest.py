@@ -49,7 +49,7 @@ class Table:
 
     def __init__(self, vectors: Sequence[Sequence[float] | None], cache_bytes: int = 1 << 26) -> None:
         self.engine, self.cache, self.ts = MemoryEngine(), ColumnCache(cache_bytes), FOLDED - 1
-        self.engine.observe_writes(self.cache.writes.noting)
+        self.engine.observe_writes(self.cache.writes.note_write)
         self.write({number: value(number, vector) for number, vector in enumerate(vectors)})
         self.fold()
 

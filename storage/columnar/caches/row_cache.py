@@ -1,0 +1,164 @@
+"""The row cache of a store: the newest version and the intent of the keys that were lately read.
+
+    read ──▶ recent ── not there ──▶ older ── not there ──▶ delta, blocks           each key that is read joins `recent`
+    cache is full ──▶ drop entries of `older`; once that is empty, `recent` takes its place
+
+    engine.write ──▶ note_write ─┬─ a version or an intent of a cached key ──▶ update its entry
+                                 └─ a block, or a deleted span ──────────────▶ forget all entries, if some may lie there
+
+The cache mirrors the engine, and knows nothing of ranges.  Commands, Raft snapshots, repairs and the removal of replicas all change rows by
+`Engine.write`, so none of them can forget the cache, and it outlives splits and changes of lease (rule 60).
+
+Invariants:
+- An entry equals what `point_reads.newest` finds in the engine's current state.  Only a tombstone may stay that folding has collected.
+- The entries take a fixed number of bytes at most.  The garbage collector visits neither them nor their dictionaries.
+
+Not here: block intents, which the engine does not show; the lease and the latches, which a read checks first.  For the event loop only.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from dsdb.storage.columnar import point_reads
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.format.directory_entry import first_key_of
+from dsdb.storage.engine.batch import Change, RecordedBatch
+from dsdb.storage.engine.port import Family
+from dsdb.storage.errors import CorruptionError
+from dsdb.storage.keys import index_span_of
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.versions import DELTA, INTENT, INTENT_SUFFIX, SUFFIX_BYTES, TOMBSTONE, VALUE, Newest, decode_intent
+
+BUDGET_PART = 8
+"""The rows take at most one in so many bytes of the column cache.  They must not push out their pages, which cost more to load."""
+VALUE_BYTES_MAX = 64 << 10
+"""Larger rows are not cached: a seek costs little beside decoding them."""
+EVICTED_AT_ONCE = 16
+_ENTRY_BYTES, _INTENT_BYTES = 220, 400
+"""Memory of an entry, and of an intent, beside keys and values."""
+_PREFIX_BYTES = 7
+"""The keys of an index share so many bytes, which tell it from other indexes if ids are small."""
+_DELETE, _DELETE_RANGE, _INDEX = Change.DELETE, Change.DELETE_RANGE, Family.INDEX
+
+
+class RowCache:
+    """The cache of one store."""
+
+    def __init__(self, blocks: Blocks, column_cache: ColumnCache) -> None:
+        """blocks: of the live engine.  column_cache: lends a part of its budget."""
+        self._blocks = blocks
+        self._column_cache = column_cache
+        self._bytes_max = column_cache.bytes_max // BUDGET_PART
+        self.size_bytes = 0
+        self._recent: dict[bytes, Newest] = {}
+        self._older: dict[bytes, Newest] = {}
+        """No key is in both."""
+        self._prefixes: set[bytes] = set()
+        """The first bytes of all cached keys.  So a load into one table leaves the rows of the others cached."""
+
+    def __len__(self) -> int:
+        return len(self._recent) + len(self._older)
+
+    # ---- Reads ----
+
+    def peek(self, keys: Sequence[bytes]) -> list[Newest | None]:
+        """Return the states of keys, as far as they are cached."""
+        return [self._recent.get(key) or self._older.get(key) for key in keys]
+
+    def newest(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP) -> list[Newest]:
+        """Return the states of keys, in the same order, and cache them.  since: as for `point_reads.newest`."""
+        try:
+            return list(map(self._recent.__getitem__, keys))
+        except KeyError:
+            pass
+        recent, older, found, missing = self._recent, self._older, {}, []
+        for key in keys:
+            if key in older:
+                recent[key] = older.pop(key)
+            if key in recent:
+                found[key] = recent[key]
+            else:
+                missing.append(key)
+        if missing:
+            loaded = point_reads.newest(self._blocks, sorted(set(missing)), since)
+            self._keep(loaded)
+            found |= loaded
+        return list(map(found.__getitem__, keys))
+
+    def _keep(self, states: Mapping[bytes, Newest]) -> None:
+        """Add keys that are not cached, and drop others if the cache is full."""
+        kept = {}
+        for key, state in states.items():
+            # The intent of a flush has earlier writes too, and stays for long.
+            is_small = len(state.value or b"") <= VALUE_BYTES_MAX and (state.intent is None or not state.intent.sequence)
+            if is_small and state is not point_reads.PERHAPS_DELETED:
+                kept[key] = state
+                self._prefixes.add(key[:_PREFIX_BYTES])
+        self._recent |= kept
+        self.size_bytes += _size_bytes(kept)
+        while self.size_bytes > self._bytes_max:
+            if not self._older:
+                self._recent, self._older = {}, self._recent
+            self.size_bytes -= _size_bytes(dict([self._older.popitem() for _ in range(min(len(self._older), EVICTED_AT_ONCE))]))
+        self._column_cache.lend(self.size_bytes)
+
+    # ---- Writes ----
+
+    def note_write(self, batch: RecordedBatch) -> None:
+        """Follow a batch that the engine has just written."""
+        if batch.only_moves or not self.size_bytes:
+            return
+        before: dict[bytes, Newest] = {}
+        after: dict[bytes, Newest] = {}
+        for change, family, key, stored in batch.changes:
+            if family is DELTA and change is not _DELETE_RANGE:
+                user_key = key[:-SUFFIX_BYTES]
+                if state := self._recent.pop(user_key, None) or self._older.pop(user_key, None):
+                    before[user_key] = state
+                if (state := state or after.pop(user_key, None)) and (state := _changed(state, change, key[-SUFFIX_BYTES:], stored)):
+                    after[user_key] = state
+            elif (family is DELTA or family is _INDEX) and self._may_have(change, key, stored):
+                self._clear()
+                return
+        if before:
+            self.size_bytes -= _size_bytes(before)
+            self._keep(after)
+
+    def _may_have(self, change: Change, key: bytes, stored: bytes) -> bool:
+        """Tell whether a deleted span, or a new or deleted block, may concern a cached key."""
+        if change is _DELETE_RANGE:
+            first, last = key, stored
+        else:
+            first, last = index_span_of(key).start if change is _DELETE else first_key_of(stored), key
+        # A bound of the delta may end with a timestamp, and then lies above its key.
+        return any(first[: len(prefix)] <= prefix <= last for prefix in self._prefixes)
+
+    def _clear(self) -> None:
+        self._recent, self._older, self._prefixes, self.size_bytes = {}, {}, set(), 0
+        self._column_cache.lend(0)
+
+
+def _changed(state: Newest, change: Change, suffix: bytes, stored: bytes) -> Newest | None:
+    """Return the state of a key after one of its entries in the delta was written or deleted; None if only a read can tell."""
+    if suffix == INTENT_SUFFIX:
+        if change is _DELETE:
+            return Newest(state.ts, state.value)
+        try:
+            return Newest(state.ts, state.value, decode_intent(stored)) if stored[:1] == INTENT else None
+        except CorruptionError:
+            return None
+    ts = Timestamp(MAX_TIMESTAMP - int.from_bytes(suffix, "big"))
+    if ts < state.ts:
+        return state
+    if stored[:1] == VALUE:
+        return Newest(ts, stored[1:], state.intent)
+    return Newest(ts, None, state.intent) if stored == TOMBSTONE else None
+
+
+def _size_bytes(states: Mapping[bytes, Newest]) -> int:
+    size = _ENTRY_BYTES * len(states)
+    for key, state in states.items():
+        size += len(key) + len(state.value or b"")
+        if state.intent is not None:
+            size += _INTENT_BYTES + len(state.intent.anchor) + len(state.intent.value or b"")
+    return size

@@ -1,0 +1,76 @@
+"""Planted faults in the row cache (rule 60).  `tests/storage/columnar/test_row_cache.py` finds `PLANTS`, and the simulator `MUTANTS`."""
+
+from collections.abc import Callable
+
+import pytest
+
+from dsdb.storage.columnar.caches.row_cache import RowCache
+from dsdb.storage.engine.batch import Change, ChangeRecord, RecordedBatch
+from dsdb.storage.engine.port import Family
+from dsdb.storage.versions import INTENT_SUFFIX
+from tests.sim.protocol_mutants import Mutant
+
+
+def _ignore(patch: pytest.MonkeyPatch, is_ignored: Callable[[ChangeRecord], bool]) -> None:
+    note_write = RowCache.note_write
+
+    def without(self: RowCache, batch: RecordedBatch) -> None:
+        rest = RecordedBatch()
+        rest.changes, rest.only_moves = [each for each in batch.changes if not is_ignored(each)], batch.only_moves
+        note_write(self, rest)
+
+    patch.setattr(RowCache, "note_write", without)
+
+
+def cached_rows_miss_versions(patch: pytest.MonkeyPatch) -> None:
+    """A commit or a resolution leaves the old version in the row cache."""
+    _ignore(patch, lambda change: change[:2] == (Change.PUT, Family.DELTA) and not change[2].endswith(INTENT_SUFFIX))
+
+
+def cached_rows_miss_intents(patch: pytest.MonkeyPatch) -> None:
+    """The row cache hides an intent that is laid on one of its keys."""
+    _ignore(patch, lambda change: change[:2] == (Change.PUT, Family.DELTA) and change[2].endswith(INTENT_SUFFIX))
+
+
+def cached_rows_keep_resolved_intents(patch: pytest.MonkeyPatch) -> None:
+    """An intent stays in the row cache after its resolution."""
+    _ignore(patch, lambda change: change[:2] == (Change.DELETE, Family.DELTA))
+
+
+def cached_rows_miss_blocks(patch: pytest.MonkeyPatch) -> None:
+    """The rows of a bulk load or a bulk change do not replace those in the row cache."""
+    _ignore(patch, lambda change: change[1] is Family.INDEX)
+
+
+def cached_rows_outlive_their_span(patch: pytest.MonkeyPatch) -> None:
+    """Rows stay cached when their span is cleared, or replaced by a Raft snapshot, so they hide what the replica has missed."""
+    patch.setattr(RowCache, "_may_have", lambda self, change, key, stored: False)
+
+
+def only_recent_rows_follow_writes(patch: pytest.MonkeyPatch) -> None:
+    """A write misses the older generation of the row cache."""
+    note_write = RowCache.note_write
+
+    def recent_only(self: RowCache, batch: RecordedBatch) -> None:
+        older = dict(self._older)
+        note_write(self, batch)
+        self._recent |= older
+
+    patch.setattr(RowCache, "note_write", recent_only)
+
+
+PLANTS = (
+    cached_rows_miss_versions,
+    cached_rows_miss_intents,
+    cached_rows_keep_resolved_intents,
+    cached_rows_miss_blocks,
+    cached_rows_outlive_their_span,
+    only_recent_rows_follow_writes,
+)
+MUTANTS = (
+    Mutant(cached_rows_miss_versions, ("split", "transfer")),
+    Mutant(cached_rows_miss_intents, ("split", "transfer")),
+    Mutant(cached_rows_keep_resolved_intents, ("split", "transfer")),
+    Mutant(cached_rows_miss_blocks, ("transfer",), ("registers",), ingests=True),
+    Mutant(cached_rows_outlive_their_span, ("snapshots", "members", "transfer"), seconds=40.0),
+)

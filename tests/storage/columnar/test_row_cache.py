@@ -1,0 +1,139 @@
+"""Reads through the row cache return what the engine has, whatever was written since (rule 60)."""
+
+import gc
+import random
+from pathlib import Path
+
+import pytest
+
+from dsdb.storage import mvcc
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.caches import row_cache
+from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.caches.row_cache import RowCache
+from dsdb.storage.columnar.rows import CachedRows, FoldedRows
+from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.storage.engine.rocksdb import RocksEngine
+from dsdb.storage.errors import DiskFullError
+from dsdb.storage.keys import point_span, prefix_span
+from dsdb.storage.versions import Intent, IntentsFoundError, View
+from tests.sim import row_cache_mutants
+from tests.storage.columnar.test_dead_spans import OTHER, OWN, Table, codec, key_of
+
+KEYS = [key_of(number) for number in range(16)]
+
+
+class CachedTable(Table):
+    def __init__(self, engine=None, bytes_max=1 << 20):
+        super().__init__(engine or MemoryEngine())
+        self.row_cache = RowCache(Blocks(self.engine, self.cache), ColumnCache(bytes_max * row_cache.BUDGET_PART))
+        self.stored = FoldedRows(Blocks(self.engine))
+        self.cached = CachedRows(self.stored, self.row_cache)
+
+    def _note_write(self, batch):
+        self.row_cache.note_write(batch)
+        super()._note_write(batch)
+
+    def lay(self, number, attempt, *, deletes, sequence=0):
+        if (key := key_of(number)) not in self.intents:
+            intent = self.intents[key] = Intent(attempt, b"", 1, self.tick(), sequence, None if deletes else codec.encode((number,)))
+            self.write(lambda _, batch: mvcc.put_intent(batch, key, intent))
+
+
+def outcome(read, *arguments):
+    try:
+        return read(*arguments)
+    except IntentsFoundError as error:
+        return error.intents
+
+
+def run(seed):
+    chance = random.Random(seed)
+    bytes_max = chance.choice([1_500, 1 << 20])
+    table = CachedTable(bytes_max=bytes_max)
+    for _ in range(60):
+        first, deletes = chance.randrange(len(KEYS)), chance.random() < 0.3
+        numbers = range(first, min(first + chance.randint(1, 4), len(KEYS)))
+        match chance.choice(["put", "put", "load", "lay", "lay", "resolve", "resolve", "fold", "collect", "clear"]):
+            case "put":
+                table.put(numbers, deletes=deletes)
+            case "load":
+                table.load(numbers)
+            case "lay":
+                table.lay(first, chance.choice([OWN, OTHER]), deletes=deletes, sequence=chance.choice([0, 0, 1]))
+            case "resolve":
+                table.resolve(commits=not deletes)
+            case "fold":
+                table.fold(chance.randint(0, 2), chance.choice([2, 100]))
+            case "collect":
+                table.collect()
+            case "clear" if deletes:
+                table.clear()
+        keys, ts = chance.choices(KEYS, k=chance.randint(1, 8)), max(table.clock - chance.choice([0, 0, 1, 5]), table.threshold)
+        view = View(ts, OWN, chance.choice([{}, {OTHER: ts}]))
+        assert outcome(table.cached.get_many, keys, view) == outcome(table.stored.get_many, keys, view)
+        change = point_span(keys[0]), ts, View(table.clock, OWN)
+        assert outcome(table.cached.changed, *change) == outcome(table.stored.changed, *change)
+        ascending = sorted(set(chance.choices(KEYS, k=4)))
+        for method in "key_states", "newest":
+            for cached, stored in zip(*[getattr(rows, method)(ascending) for rows in (table.cached, table.stored)], strict=True):
+                is_row = cached.is_there if method == "key_states" else cached.value is not None
+                assert cached == stored or (
+                    not is_row and not stored.ts and cached.ts <= table.threshold and cached.intent == stored.intent
+                )
+        assert table.row_cache.size_bytes <= bytes_max
+
+
+@pytest.fixture(autouse=True)
+def single_evictions(monkeypatch):
+    monkeypatch.setattr(row_cache, "EVICTED_AT_ONCE", 1)
+
+
+def test_cached_rows_follow_all_writes():
+    for seed in range(20):
+        run(seed)
+
+
+@pytest.mark.parametrize("plant", row_cache_mutants.PLANTS, ids=lambda plant: plant.__name__)
+def test_a_forgotten_write_is_found(plant, monkeypatch):
+    plant(monkeypatch)
+    with pytest.raises(AssertionError):
+        test_cached_rows_follow_all_writes()
+
+
+def test_a_row_is_sought_once_whatever_moves_it_or_clears_other_spans(monkeypatch):
+    table = CachedTable()
+    table.put(range(8))
+    table.cached.newest(KEYS)
+    table.put([3])
+    table.lay(4, OTHER, deletes=True)
+    table.resolve(commits=True)
+    table.fold()
+    table.write(lambda _, batch: mvcc.clear(batch, prefix_span(b"j")))
+    view = View(table.clock)
+    expected = table.stored.get_many(KEYS, view), table.stored.key_states(KEYS)
+    monkeypatch.setattr(table.engine, "first", None)
+    assert (table.cached.get_many(KEYS, view), table.cached.key_states(KEYS)) == expected
+    assert table.cached.changed(point_span(KEYS[3]), table.clock - 1, view) is None
+
+
+def test_a_refused_write_changes_no_cached_row(tmp_path: Path, monkeypatch):
+    table = CachedTable(RocksEngine.open(tmp_path, create=True))
+    table.put([0])
+    before = table.cached.newest(KEYS[:1])
+    table.engine._free_space.note_full()
+    monkeypatch.setattr("dsdb.storage.engine.rocksdb.SPARE_BYTES", 1 << 62)
+    with pytest.raises(DiskFullError):
+        table.put([0])
+    assert table.cached.newest(KEYS[:1]) == before
+    table.engine.close()
+
+
+def test_hot_rows_stay_in_a_full_cache_that_the_garbage_collector_does_not_visit():
+    table = CachedTable(bytes_max=20_000)
+    table.put(range(1_000))
+    for number in range(1, 1_000):
+        table.cached.newest([key_of(0), key_of(number)])
+        assert table.row_cache.peek(KEYS[:1]) != [None]
+    assert 70 < len(table.row_cache) < 90
+    assert not any(map(gc.is_tracked, (table.row_cache._recent, table.row_cache._older)))
