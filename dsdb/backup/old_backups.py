@@ -68,7 +68,7 @@ class OldBackup:
         target: the database whose objects the statements may name; None for a new one.
         """
         session = self._session
-        session.state.database = target or session.state.database
+        session.state.use_database(target or session.state.database)
         async with session.transaction():
             if target is None:
                 await session.step(self._enter_new_database)
@@ -92,7 +92,7 @@ class OldBackup:
         database = DatabaseDescriptor(database_id=number, name=f"backup {number}", owner_id=execution.access.role.role_id)
         editor.add_database(database)
         execution.note_edited(editor)
-        execution.session.database = database.name
+        execution.session.use_database(database.name)
 
     async def _create(self, *, is_beside_others: bool) -> None:
         """Run the statements for all objects."""

@@ -31,7 +31,6 @@ from dsdb.session.postgres.handshake import accept_postgres
 from dsdb.session.session import NEVER, Session, SessionStatistics
 from dsdb.session.slow_statements import SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
-from dsdb.session.statement_slots import StatementSlots
 from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.session.web_client import APPLICATION
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
@@ -51,6 +50,7 @@ from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.session.state.statement_slots import StatementSlots
 from dsdb.sql.types.sql_type import SqlType
 
 _LOG = logging.getLogger(__name__)
@@ -81,7 +81,8 @@ class SessionServer:
         self.server_version = server_version
         self.limits = limits or SessionLimits()
         self.memory = MemoryBudget(self.limits.memory_bytes_max)
-        self.slots = StatementSlots(executor, self.limits.sessions_max)
+        self._executor = executor
+        self.slots = StatementSlots(self.limits.sessions_max)
         self.default_settings: Mapping[str, str] = {}
         """The cluster's defaults for the settings of new sessions."""
         self.cancel_elsewhere: Callable[[int, int], Awaitable[None]] | None = None
@@ -327,7 +328,7 @@ class SessionServer:
             session.state.proved_identity = f"scram-sha-256:{user}" if client.needs_password else client.user and f"cert:{client.user}"
             found = None if catalog is None else catalog.database(database)
             if not has_defaults:
-                session.executor = EarlySessionPort(self.slots, partial(self._finish_log_in, session.state, role, client, settings))
+                session.executor = EarlySessionPort(self._executor, partial(self._finish_log_in, session.state, role, client, settings))
             try:
                 await self.log_ins.check_limit(role, found)
             except BaseException:
@@ -377,8 +378,8 @@ class SessionServer:
             self._next_session_id += 1
         state = SessionState(database=database, user=user, budget=self.memory)
         ACCOUNT.set(state.memory)
-        session = Session(self.slots, self, self.limits, session_id=self._next_session_id, state=state)
-        state.product = self.server_version
+        session = Session(self._executor, self, self.limits, session_id=self._next_session_id, state=state)
+        state.product, state.slots = self.server_version, self.slots
         state.node_id, state.pid = self.node_id, process_id(self.node_id, session.session_id)
         state.locks.pid = state.pid
         SESSION_PID.set(state.pid)

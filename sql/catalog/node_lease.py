@@ -178,6 +178,11 @@ class NodeLease:
             self._users[catalog.edition] = self._users.get(catalog.edition, 0) + 1
         return catalog
 
+    def present_nowait(self) -> Catalog | None:
+        """Return the current catalogue without holding it, and keep the lease alive; None if the lease `is_old`."""
+        self._is_used = True
+        return None if self.is_old else self._current
+
     async def acquire(self) -> Catalog:
         """Take the current catalogue for a statement, until `release`; wait for the first lease if there is none."""
         while (catalog := self.acquire_nowait()) is None:

@@ -17,10 +17,8 @@ from collections.abc import Collection, Iterable, Mapping
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SqlError
 from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
-from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
-from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import INTERVAL, TIMESTAMPTZ
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, TimeLine, Timestamp, from_milliseconds
@@ -57,11 +55,6 @@ async def past_timestamp(text: str, services: Services) -> Timestamp:
     if number is not None:
         return Timestamp(moment)
     return now if moment == present else Timestamp(min(_issued_at(moment, line), now))
-
-
-def is_of_past(session: SessionState, statement: ParsedStatement) -> bool:
-    """Tell whether a statement reads the past."""
-    return statement.as_of is not None or (session.transaction is not None and session.transaction.is_historical)
 
 
 async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read_columns: Mapping[int, Collection[int]]) -> None:

@@ -57,6 +57,7 @@ async def _terminate(execution: Execution, pid: int, timeout_ms: int = 0) -> boo
 
 async def _set_seed(execution: Execution, seed: float) -> str:
     execution.session.random_values = seeded_values(seed)
+    execution.session.end_epoch()
     return ""
 
 

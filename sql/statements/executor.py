@@ -19,7 +19,7 @@ Not here: time limits and cancellation, which the session handles.
 
 import math
 import re
-from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 
 import trio
 
@@ -33,7 +33,6 @@ from dsdb.sql.bind.context.effects import (
 )
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.nested import assignment_to
-from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.cursors.lazy_rows import FetchedRows
 from dsdb.sql.errors import (
@@ -57,15 +56,13 @@ from dsdb.sql.ports.transactions import (
     Transaction,
     TransactionLateError,
     TransactionRetryError,
-    WriteBlockedError,
 )
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX
 from dsdb.sql.rows.result_columns import rows_of_batch
-from dsdb.sql.session.context.counts import count_error, count_transaction, report_committed
-from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan, StatementServices
+from dsdb.sql.session.context.counts import count_error, count_transaction
+from dsdb.sql.session.context.execution import BlockNeededError, Execution, StatementServices
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.session.state.attempt import Attempt
-from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.open_transaction import TransactionJob
 from dsdb.sql.session.state.result import Parameter, Result, as_batches
@@ -73,14 +70,14 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import run_attempt
 from dsdb.sql.statements.describe import find_types
 from dsdb.sql.statements.discard import drop_temporary
+from dsdb.sql.statements.duties import Scope
 from dsdb.sql.statements.executemany import may_run_together
 from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
-from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.statements.transactions.one_commit_changes import run_in_one_commit
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
-from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
+from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_block
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.errors import CorruptionError
@@ -121,14 +118,23 @@ class StatementExecutor:
         """Run one statement in the session's transaction, or in a new one, which it commits.  begin: begin a transaction block first.
 
         is_counted: it is the client's own statement.  Read the result's batches before the session's next statement.
-        Raises SqlErrors.  An open transaction has then failed, or has ended if its COMMIT failed.
+        Raises OverloadedError, and other SqlErrors.  An open transaction has then failed, or has ended if its COMMIT failed.
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
-        transaction, result = session.transaction, None
+        transaction, slots, result = session.transaction, session.slots, None
+        if slots.running >= slots.limit and is_counted and transaction is None and not session.locks.claims:
+            await slots.wait(statement.text)
+        slots.running += is_counted
         try:
-            is_special = session.transaction or begin or session.next_runs or session.read_only or session.temporary.empties_at_commit
-            if is_special or type(statement.tree) not in ROW_STATEMENTS:
+            is_of_rows = type(statement.tree) in ROW_STATEMENTS
+            if is_of_rows and transaction is not None:
+                try:
+                    result = await self._transactions.run_within(session, statement, parameters)
+                except BaseException as error:
+                    fail_block(session, transaction, error)
+                    raise
+            elif not is_of_rows or begin or session.next_runs or session.read_only or session.temporary.empties_at_commit:
                 result = await self._run(session, statement, parameters, begin)
             else:
                 result = await self._attempts(session, statement, parameters)
@@ -148,6 +154,9 @@ class StatementExecutor:
                 error.position = error.position and error.position + statement.offset
             raise
         finally:
+            slots.running -= is_counted
+            if slots.line:
+                slots.admit_next()
             if is_counted and (session.transaction is None or (transaction is not None and transaction is not session.transaction)):
                 count_transaction(session, self._services, is_committed=result is not None and result.tag != "ROLLBACK")
             if session.open_ids:
@@ -213,7 +222,7 @@ class StatementExecutor:
                     Execution(services, session, Attempt(catalog, catalog, calls, has_conflicted, began), catalog, txn),
                 )
                 try:
-                    return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
+                    return await run_attempt(self._planner, execution, statement, parameters, services.now(), Scope.AUTOCOMMIT)
                 except BaseException as error:
                     session.restore_settings(settings)
                     session.added_rows.take()
@@ -354,72 +363,12 @@ class StatementExecutor:
             raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
 
 
-def _commit(execution: Execution, plan: Plan) -> Awaitable[None] | None:
-    """End a statement's transaction within its catalogue's lease."""
-    if execution.txn.channel_commands is not None:
-        return _commit_with_channels(execution, plan)
-    return _commit_writes(execution) if plan.is_writing else execution.check_lease() if plan.is_reading else None
-
-
-async def _commit_with_channels(execution: Execution, plan: Plan) -> None:
-    async with changing_channels(execution.session, execution.services, execution.txn):
-        if plan.is_writing:
-            await _commit_writes(execution)
-            return
-        if plan.is_reading:
-            await execution.check_and_release_catalog()
-        await notify_alone(execution.session, execution.services, execution.txn)
-
-
 async def _renew_lease(services: StatementServices, txn: Transaction) -> None:
     """Renew the catalogue's lease for another attempt.  Raises CannotConnectNowError, soon if the last attempt has waited out an outage."""
     with trio.move_on_after(_RENEW_AFTER_OUTAGE_S if txn.has_waited_long else math.inf) as waiting:
         await services.catalogs.renew()
     if waiting.cancelled_caught:
         raise CannotConnectNowError("the cluster did not answer in time", hint="Connect to another node of the cluster, or try again.")
-
-
-async def _commit_writes(execution: Execution) -> None:
-    await execution.txn.wait_for_large()
-    if execution.txn.has_flushed:
-        # It has run for long, so the lease may have expired, or expire soon.
-        await execution.services.catalogs.renew(execution.services.clock() - execution.attempt.began)
-    if not execution.holds_catalog and execution.attempt.written:
-        await _hold_catalog_again(execution)
-    locks, execution.attempt.is_committing = execution.session.locks, True
-    while True:
-        if execution.txn.relies_on_locks:
-            await execution.txn.confirm_locks()
-        catalog = execution.attempt.leased
-        deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
-        try:
-            ts = await execution.txn.commit(deadline=deadline, may_wait=False)
-            break
-        except WriteBlockedError:
-            execution.has_locked = True
-        await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
-    session = execution.session
-    execution.services.commits.add(
-        (ts, session.login_user, session.pid, dict.fromkeys(execution.attempt.written, shortened(execution.text)))
-    )
-    report_committed(session, execution.services)
-    session.note_commit()
-
-
-async def _hold_catalog_again(execution: Execution) -> None:
-    """Hold the present catalogue for the commit of a long write, which has released its own.  Raises DeadlineExceededError.
-
-    Schema changes have not waited for the write meanwhile, so its rows may lack a new index, constraint or trigger.
-    """
-    catalogs, used = execution.services.catalogs, execution.attempt.held
-    present = execution.session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
-    execution.holds_catalog = True
-    execution.attempt.rebase(present)
-    if present.edition != used.edition:
-        try:
-            check_used(execution.used_tables, execution.attempt.written, used, present)
-        except OutdatedTableError as error:
-            raise DeadlineExceededError("a table was changed while the statement wrote many rows") from error
 
 
 def _given_up(statement: ParsedStatement, attempts: int, blocked_s: float) -> SerializationError:

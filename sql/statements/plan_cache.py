@@ -8,6 +8,8 @@ from collections.abc import Callable, Sequence, Set
 from contextlib import closing
 from typing import Any, cast
 
+import msgspec
+
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
 from dsdb.sql.errors import IndeterminateTypeError
@@ -45,6 +47,12 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     converts: bool
     size: int
     is_long: bool
+    may_be_heavy: bool
+    """Whether its parameters may be many or large."""
+    is_plain_read: bool
+    """Whether it is a query that writes nothing, locks no rows, and calls no function with effects or of a user."""
+    duties: dict[object, Any] = msgspec.field(default_factory=dict)
+    """Its steps in each situation in which it has run (`duties`).  Its copies for other literals and versions share them."""
 
     def values(self, parameters: Sequence[Parameter], last: tuple[Datum, ...]) -> tuple[Datum, ...]:
         """Return the plan's parameter values: the converted parameters, the literals, the statement values (`binder.STATEMENT_VALUES`)."""

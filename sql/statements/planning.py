@@ -26,7 +26,7 @@ from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
-from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.queries.whole_query import Effects, WholeQuery
 from dsdb.sql.bind.statements.bound_statement import (
     BoundStatement,
     Declare,
@@ -75,14 +75,14 @@ from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
 from dsdb.sql.replication.apply import ReplicationStepPlan
 from dsdb.sql.resources.sized_cache import SizedCache
-from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, VALUES_MAX, run_in_thread
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.commands.settings import SetPlan
+from dsdb.sql.session.context.epochs import plan_context
 from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.locks.tables import LockPlan
 from dsdb.sql.session.state.result import Parameter, type_of_parameter
-from dsdb.sql.session.state.roles import follow_roles
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.describe import describe_statement
 from dsdb.sql.statements.discard import DiscardPlan
@@ -94,6 +94,7 @@ from dsdb.sql.statements.scripts import parse_script
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+from dsdb.storage.datum import Kind
 
 PLANS_MAX = 2_048
 PLANS_BYTES_MAX = 64 << 20
@@ -103,6 +104,8 @@ COLUMN_BYTES = 1_000
 """Estimated memory of a plan for each column of its tables."""
 
 
+_SMALL_KINDS = (Kind.BOOL, Kind.INT, Kind.FLOAT, Kind.DECIMAL, Kind.DATE, Kind.TIME, Kind.TIMESTAMP, Kind.INTERVAL, Kind.UUID)
+"""Values of these kinds never make a statement heavy."""
 _Description = tuple[PreparedStatement, RecordingCatalog]
 """A description, and the look-ups that it rests on."""
 
@@ -140,26 +143,26 @@ class StatementPlanner:
     ) -> CachedPlan:
         """Plan a statement that has no `known_plan`, a long text in a worker thread.  Raises SqlErrors about the statement."""
         parsed = statement.text if statement.literals is None else statement.literals.source
-        if len(parsed) <= SYNCHRONOUS_CHARS_MAX:
-            return self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
-        return self._store_plan(statement, *await run_in_thread(_keyed_plan, session, statement, parameters, catalog))
+        context, plan = _context_of(session, statement, parameters, catalog), partial(_keyed_plan, session, statement, parameters, catalog)
+        return self._store_plan(statement, context, *(plan() if len(parsed) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(plan)))
 
     def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
         """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
-        cached = self.known_plan(session, statement, parameters, catalog)
-        return cached or self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
+        if (cached := self.known_plan(session, statement, parameters, catalog)) is not None:
+            return cached
+        context = _context_of(session, statement, parameters, catalog)
+        return self._store_plan(statement, context, *_keyed_plan(session, statement, parameters, catalog))
 
     def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
         """Return the types of a statement's parameters, and the columns of its result.  Raises SqlErrors about the statement.
 
         types: of the first parameters, UNKNOWN for those that the context decides.
         """
-        follow_roles(session, statement, catalog)
-        count = statement.parameters
+        context, count = _context_of(session, statement, (), catalog), statement.parameters
         if len(types) > count:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
         declared = [*types, *[UNKNOWN] * (count - len(types))]
-        key: object = (statement.text, statement.start, *declared, _context_of(session, statement, ()))
+        key: object = (statement.text, statement.start, *declared, context)
         size = TREE_BYTES_PER_CHAR * len(statement.text)
         if statement.literals is not None:
             # Texts that share a plan share its description.
@@ -180,13 +183,17 @@ class StatementPlanner:
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan | None:
         """Return the cached plan of a statement, if there is one.  Raises InvalidAuthorizationError."""
-        if session.settings.roles_version != catalog.version:
-            follow_roles(session, statement, catalog)
-        context = _context_of(session, statement, parameters)
-        shared = statement.literals and shared_plan(statement.literals, lambda key: self._cached_plan((key, context), catalog))
-        return shared or self._cached_plan((statement.key or statement.text, context), catalog)
+        if session.epoch.catalog is catalog and type(statement.tree) is not SetStatement:
+            context: object = (session.epoch.context, session.inputs.shape, *map(type_of_parameter, parameters))
+        else:
+            context = _context_of(session, statement, parameters, catalog)
+        if statement.literals is not None and (shared := shared_plan(statement.literals, partial(self._cached_plan, context, catalog))):
+            return shared
+        cached = self._plans.get((key := statement.key or statement.text, context))
+        return cached if cached is not None and cached.version == catalog.version else self._cached_plan(context, catalog, key)
 
-    def _cached_plan(self, key: object, catalog: Catalog) -> CachedPlan | None:
+    def _cached_plan(self, context: object, catalog: Catalog, name: object) -> CachedPlan | None:
+        key = (name, context)
         plans = self._plans if catalog.version >= 0 else self._draft_plans
         cached = plans.get(key) or self._plans.get(key)
         if cached is None or cached.version == catalog.version:
@@ -197,30 +204,29 @@ class StatementPlanner:
         plans.keep(key, cached, cached.size)
         return cached
 
-    def _store_plan(self, statement: ParsedStatement, key: object, made: CachedPlan) -> CachedPlan:
+    def _store_plan(self, statement: ParsedStatement, context: object, name: object, made: CachedPlan) -> CachedPlan:
         if is_cached(statement):
             # Other sessions cannot use plans for the draft of an open transaction (version < 0).
-            (self._plans if made.version >= 0 else self._draft_plans).keep(key, made, made.size)
+            (self._plans if made.version >= 0 else self._draft_plans).keep((name, context), made, made.size)
         return made
 
 
-def _context_of(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> object:
-    """Return the dependencies of a plan besides its statement and the catalogue."""
-    types = map(type_of_parameter, parameters)
+def _context_of(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> object:
+    """Return the dependencies of a plan besides its statement and the catalogue.  Raises InvalidAuthorizationError."""
+    context, types = plan_context(session, statement, catalog), map(type_of_parameter, parameters)
     if type(statement.tree) is SetStatement:
         # Otherwise a session that switches between schemas would fill the cache with a plan for each pair of them.
         return (session.database, session.user, session.settings["role"], *types)
-    settings, is_seeded = session.settings.of_plans, session.random_values is not None
-    return (session.database, session.user, session.temporary.number, settings, is_seeded, session.inputs.shape, *types)
+    return (context, session.inputs.shape, *types)
 
 
 def _keyed_plan(
     session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
 ) -> tuple[object, CachedPlan]:
-    """Plan a statement.  Return its key in the cache, and the plan."""
-    context, plan = _context_of(session, statement, parameters), partial(_make_plan, session, parameters=parameters, catalog=catalog)
+    """Plan a statement.  Return the statement's part of the key in the cache, and the plan."""
+    plan = partial(_make_plan, session, parameters=parameters, catalog=catalog)
     key, made = (None, plan(statement)) if statement.literals is None else make_shared_plan(statement, statement.literals, plan)
-    return (key or statement.key or statement.text, context), made
+    return key or statement.key or statement.text, made
 
 
 def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
@@ -259,7 +265,14 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         converts=any(convert is not None for convert in converters),
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
+        may_be_heavy=len(types) > VALUES_MAX or not all(type_.kind in _SMALL_KINDS for type_ in types),
+        is_plain_read=type(plan) is QueryPlan and _only_reads(plan.query.effects),
     )
+
+
+def _only_reads(effects: Effects) -> bool:
+    # A function that is declared STABLE may still call one that writes, and so may the check of a domain.
+    return effects.is_repeatable and not (effects.routines or effects.has_routines or effects.has_domains)
 
 
 def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: SessionState) -> Plan:

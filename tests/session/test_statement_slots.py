@@ -1,50 +1,42 @@
 """An overloaded gateway runs fewer statements at once, and refuses those that wait too long."""
 
-from collections.abc import Sequence
-from typing import Any
-
-import pytest
 import trio
 import trio.testing
 
-from dsdb.session.statement_slots import LIMIT_MIN, WAIT_S, OverloadedError, StatementSlots
-from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.ports.transaction_status import Begin
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.session.state.statement_slots import LIMIT_MIN, WAIT_S, OverloadedError, StatementSlots
+from tests.sql.conformance import LocalDatabase
 
-[SELECT] = parse_statements("SELECT 1")
-[SHOW] = parse_statements("SHOW JOBS")
+SELECT, SHOW = "SELECT 1", "SHOW search_path"
 
 
 class Endless:
-    """Runs statements that end only when told."""
+    """Stands for attempts that end only when told."""
 
     def __init__(self) -> None:
         self.running = 0
         self.done = trio.Event()
-        self.prepare_in_thread: Any = None
-        self.describe: Any = None
-        self.end: Any = None
-        self.cursor_of: Any = None
 
-    async def run(self, session: SessionState, statement: Any, parameters: Sequence[Any], *, begin: Begin = Begin.NO) -> Result:
+    async def run(self, *_: object) -> Result:
         self.running += 1
         await self.done.wait()
         return Result("SELECT 1")
 
 
-def test_without_overload_nothing_waits_and_with_it_only_some_run(autojump_clock: trio.testing.MockClock) -> None:
+def test_without_overload_nothing_waits_and_with_it_only_some_run(monkeypatch) -> None:
     async def main() -> None:
         executor, refused = Endless(), 0
-        slots = StatementSlots(executor, 200)
-        in_transaction = SessionState()
-        in_transaction.transaction = object()  # type: ignore[assignment]
+        slots, database, in_transaction = StatementSlots(200), LocalDatabase(), SessionState()
+        await database.run(in_transaction, "BEGIN")
+        for module in ("executor", "transactions.block_attempts"):
+            monkeypatch.setattr(f"dsdb.sql.statements.{module}.run_attempt", executor.run)
 
-        async def run(session: SessionState, statement: Any = SELECT) -> None:
+        async def run(session: SessionState, text: str = SELECT) -> None:
             nonlocal refused
+            session.slots = slots
             try:
-                await slots.run(session, statement, ())
+                await database.run(session, text)
             except OverloadedError:
                 refused += 1
 
@@ -73,10 +65,6 @@ def test_without_overload_nothing_waits_and_with_it_only_some_run(autojump_clock
         for _ in range(2000):
             slots.note_lag(0.0)
         assert slots.limit == 200
+        database.close()
 
-    trio.run(main, clock=autojump_clock)
-
-
-@pytest.fixture
-def autojump_clock() -> trio.testing.MockClock:
-    return trio.testing.MockClock(autojump_threshold=0)
+    trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))

@@ -8,6 +8,8 @@ from collections.abc import Callable, Collection, Sequence
 from functools import cached_property
 from typing import Any
 
+import msgspec
+
 from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES
@@ -50,15 +52,14 @@ RESULTS_MAX = 1_024
 _PLAIN = frozenset({int, str, bool, type(None)})
 
 
-class StatementReader:
+class StatementReader(msgspec.Struct, eq=False, dict=True):
     """Implements `CatalogReader`."""
 
-    def __init__(self, execution: Execution) -> None:
-        self._execution = execution
-        self._results: dict[object, Any] = {}
-        """Cache of the calls that are not volatile."""
-        self._counters: dict[str, dict[Datum, dict[str, Datum]]] = {}
-        """The rows of the pg_stat views that the statement's functions read, by view and oid."""
+    _execution: Execution
+    _results: dict[object, Any] = {}
+    """Cache of the calls that are not volatile."""
+    _counters: dict[str, dict[Datum, dict[str, Datum]]] = {}
+    """The rows of the pg_stat views that the statement's functions read, by view and oid."""
 
     async def fetch(self, functions: Collection[str]) -> None:
         """Ask the nodes for what some of the FETCHING_FUNCTIONS need, because functions cannot wait."""

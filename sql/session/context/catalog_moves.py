@@ -45,6 +45,7 @@ class CatalogUsers:
     async def adopt(self, newest: Catalog) -> None:
         """Move the statements, and store the locks that new watches ask for."""
         _move_all(self._services, newest)
+        self._services.epochs.end_all()
         await self._services.watches.adopt(newest)
         if newest.watches:
             _move_all(self._services, newest)

@@ -25,6 +25,9 @@ class CatalogSource(Protocol):
     def acquire_nowait(self) -> Catalog | None:
         """Return the catalogue and hold this version until `release`; None before the node's first lease."""
 
+    def present_nowait(self) -> Catalog | None:
+        """Return the catalogue without holding it; None if the lease must be renewed first."""
+
     async def acquire(self) -> Catalog:
         """Return the catalogue and hold this version until `release`."""
 

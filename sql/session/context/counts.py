@@ -112,13 +112,16 @@ def report_committed(session: SessionState, services: Services) -> None:
 def count_transaction(session: SessionState, services: Services, *, is_committed: bool) -> None:
     """Count the end of a client's transaction, or of its statement outside one."""
     session.ended_transactions += 1
-    counters, catalog = services.cluster.counters, services.catalogs.newest
-    if catalog is not None and (database := catalog.database(session.database)) is not None:
-        counts = counters.of_database(database.database_id)
-        counts.commits += is_committed
-        counts.rollbacks += not is_committed
+    counters, database_id = services.cluster.counters, session.epoch.database_id
+    # A new version of the catalogue ends the epoch, and may have dropped tables.
+    if (database_id is None or session.temporary.number) and (catalog := services.catalogs.newest) is not None:
+        database_id = None if (database := catalog.database(session.database)) is None else database.database_id
         if counters.is_crowded:
             counters.forget_dropped(catalog.table_by_id, lambda number: catalog.descriptor("database", number))
+    if database_id is not None:
+        counts = counters.of_database(database_id)
+        counts.commits += is_committed
+        counts.rollbacks += not is_committed
 
 
 def count_error(session: SessionState, services: Services, error: SqlError) -> None:

@@ -30,6 +30,7 @@ from dsdb.sql.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.session.context.catalog_cache import CatalogCache
 from dsdb.sql.session.context.catalog_source import CatalogSource
 from dsdb.sql.session.state.conflicts import RecentCommits, ReplayCounters
+from dsdb.sql.session.state.epoch import NodeEpochs
 from dsdb.sql.session.state.holdable_batches import HoldableBatches
 from dsdb.sql.session.state.journal import JOURNALS_BYTES_MAX
 from dsdb.sql.session.state.listeners import Listeners
@@ -112,6 +113,7 @@ class Services:
         self.locks = LockKeeper(self.catalogs.node_id, self.begin, self.clock)
         """Advisory locks and table locks."""
         self.watches = Watches(self.locks)
+        self.epochs = NodeEpochs()
         self.journal_memory = MemoryBudget(JOURNALS_BYTES_MAX)
         self.replays = ReplayCounters()
         self.bodies = SizedCache[Any](bytes_max=BODIES_BYTES_MAX, entries_max=BODIES_MAX)

@@ -9,6 +9,7 @@ Not here: the state of a single statement, nested or not (`dsdb.sql.session.cont
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from typing import Protocol
 
 import msgspec
@@ -17,8 +18,10 @@ import trio
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.functions.call_record import CallRecord
+from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError
 from dsdb.sql.sequences.own_sequences import OwnSequences
+from dsdb.sql.session.state.journal import JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenObject
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp
@@ -120,6 +123,11 @@ class Attempt(Pace, eq=False):
     """Whether it waits for rows that others have locked, or fails."""
     own_sequences: OwnSequences | None = None
     """Those of its transaction block."""
+    step: JournalStatement | None = None
+    """Its entry for the transaction's journal; None outside a block, and in a replay."""
+    statement: ParsedStatement | None = None
+    exits: ExitStack | None = None
+    """The contexts that it has entered, if any, and leaves at its end."""
     notices: list[Notice] = []
     """Messages for the client."""
     written: set[int] = set()
@@ -136,6 +144,11 @@ class Attempt(Pace, eq=False):
     """Until when it may keep a version that is no longer the newest."""
     is_committing: bool = False
     """Outside a block: whether its commit may be under way."""
+
+    def enter(self, context: AbstractContextManager[object]) -> None:
+        """Enter a context until the end of the attempt."""
+        self.exits = self.exits or ExitStack()
+        self.exits.enter_context(context)
 
     def rebase(self, catalog: Catalog) -> None:
         """Go on as if the attempt had begun with another version of the catalogue."""

@@ -200,41 +200,41 @@ class OpenCursors:
     """The cursors of a session, by name."""
 
     def __init__(self) -> None:
-        self._cursors: dict[str, Cursor] = {}
-        # Results that are no cursors.  Their readers may drop them.
-        self._results: list[weakref.ref[HoldableBatches]] = []
+        self.by_name: dict[str, Cursor] = {}
+        self.results: list[weakref.ref[HoldableBatches]] = []
+        """Results that are no cursors.  Their readers may drop them."""
         self.opened = 0
         """Number of cursors that were ever opened."""
 
     def __bool__(self) -> bool:
-        return bool(self._cursors or self._results)
+        return bool(self.by_name or self.results)
 
     def __contains__(self, name: str) -> bool:
-        return name in self._cursors
+        return name in self.by_name
 
     def named(self) -> list[tuple[str, Cursor]]:
         """Return the cursors with their names, oldest first."""
-        return list(self._cursors.items())
+        return list(self.by_name.items())
 
     def note_result(self, batches: HoldableBatches) -> None:
         """Remember a result, whose rest waits as soon as another statement runs."""
-        self._results.append(weakref.ref(batches))
+        self.results.append(weakref.ref(batches))
 
     async def hold(self, *, with_cursors: bool) -> None:
         """Read the rest of all results into spools.  with_cursors: also that of cursors."""
-        results, self._results = self._results, []
+        results, self.results = self.results, []
         for result in results:
             if (waiting := result()) is not None:
                 await waiting.hold()
         if with_cursors:
-            for cursor in self._cursors.values():
+            for cursor in self.by_name.values():
                 await cursor.batches.hold()
 
     def check_free(self, name: str) -> None:
         """Raise DuplicateCursorError if there is a cursor of this name, and ProgramLimitError if there are too many."""
-        if name in self._cursors:
+        if name in self.by_name:
             raise DuplicateCursorError(f'cursor "{name}" already exists')
-        if len(self._cursors) >= CURSORS_MAX:
+        if len(self.by_name) >= CURSORS_MAX:
             raise ProgramLimitError(f"a session has at most {CURSORS_MAX} cursors", hint="CLOSE some.")
 
     def add(self, name: str, cursor: Cursor) -> None:
@@ -242,11 +242,11 @@ class OpenCursors:
         self.check_free(name)
         self.opened += 1
         cursor.number = self.opened
-        self._cursors[name] = cursor
+        self.by_name[name] = cursor
 
     def find(self, name: str) -> Cursor:
         """Return a cursor.  Raises UndefinedCursorError."""
-        cursor = self._cursors.get(name)
+        cursor = self.by_name.get(name)
         if cursor is None:
             raise UndefinedCursorError(f'cursor "{name}" does not exist')
         return cursor
@@ -254,7 +254,7 @@ class OpenCursors:
     async def close(self, name: str) -> None:
         """Close a cursor.  Raises UndefinedCursorError."""
         cursor = self.find(name)
-        del self._cursors[name]
+        del self.by_name[name]
         await cursor.close()
 
     async def close_all(self) -> None:
@@ -268,22 +268,22 @@ class OpenCursors:
     async def persist(self) -> None:
         """Before COMMIT, read the rest of the cursors WITH HOLD, and close the others.  Raises the errors of their queries."""
         await self._close_where(lambda cursor: not cursor.is_held)
-        for cursor in self._cursors.values():
+        for cursor in self.by_name.values():
             if not cursor.is_committed:
                 await cursor.batches.hold()
                 cursor.batches.check()
 
     async def end_transaction(self, *, is_committed: bool) -> None:
         """Close the cursors that end with their transaction."""
-        self._results = []
-        if not self._cursors:
+        self.results = []
+        if not self.by_name:
             return
         await self._close_where(lambda cursor: not cursor.is_committed and not (is_committed and cursor.is_held))
-        for cursor in self._cursors.values():
+        for cursor in self.by_name.values():
             cursor.is_committed = True
 
     async def _close_where(self, ends: Callable[[Cursor], bool]) -> None:
-        for name, cursor in list(self._cursors.items()):
+        for name, cursor in list(self.by_name.items()):
             if ends(cursor):
-                del self._cursors[name]
+                del self.by_name[name]
                 await cursor.close()

@@ -12,6 +12,8 @@ Not here: which statements are recorded, and running them again (`replay`).
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import chain
+from operator import length_hint
 from typing import Any, TypeAlias
 
 import msgspec
@@ -36,7 +38,7 @@ VALUE_BYTES = 64
 CHAR_BYTES = 16
 """Estimated memory of a step, of a value, and of a character of a statement, whose tree is mostly that of the cache."""
 
-_SIZED = frozenset({str, bytes, tuple, list})
+_NESTED = frozenset({tuple, list})
 
 Failure: TypeAlias = tuple[str, str, str | None]
 """SQLSTATE, message and detail of an error."""
@@ -72,7 +74,9 @@ class JournalStatement(msgspec.Struct, eq=False):
     sequence_values: Mapping[int, int]
     last_sequence: int | None
     calls: CallRecord
-    query_text: str | None = None
+    query_text: str | None
+    cursors: int
+    """Number of the cursors that the session had opened."""
     began: int = 0
     next_runs: Sequence[Row] = ()
     """Further parameters for which it has run."""
@@ -103,15 +107,19 @@ class Journal(msgspec.Struct, eq=False):
 
     def add(self, step: JournalStatement) -> None:
         """Record a statement."""
-        if step.calls.results > RESULTS_MAX:
+        outcome, results = step.outcome, step.calls.results
+        if results > RESULTS_MAX:
             self.close()
-        size = STEP_BYTES + CHAR_BYTES * len(step.statement.text) + VALUE_BYTES * (step.calls.results + len(step.sequence_values))
-        if step.parameters:
-            size += _size_of([list(map(value_of_parameter, step.parameters)), *step.next_runs])
-        for notice in step.outcome.notices:
+        size = STEP_BYTES + CHAR_BYTES * len(step.statement.text) + VALUE_BYTES * (results + len(step.sequence_values))
+        for notice in outcome.notices:
             size += STEP_BYTES + len(notice.message)
-        if step.outcome.rows:
-            size += _size_of(step.outcome.rows)
+        rows: list[Any] = [tuple(map(value_of_parameter, step.parameters)), *step.next_runs, *outcome.rows]
+        # Arrays and composite values count as further rows.
+        while rows and size <= JOURNAL_BYTES_MAX:
+            size += VALUE_BYTES * (len(rows) + sum(map(len, rows)))
+            values = [*chain.from_iterable(rows)] if size <= JOURNAL_BYTES_MAX else []
+            size += sum(map(length_hint, values))
+            rows = [] if _NESTED.isdisjoint(map(type, values)) else [value for value in values if type(value) in _NESTED]
         if self.take(size):
             self.steps.append(step)
             self.has_statements = True
@@ -157,11 +165,3 @@ class StreamRecorder:
     def end(self, error: SqlError | None) -> None:
         """Note the end of the rows."""
         self._outcome.is_whole, self._outcome.failure = True, None if error is None else failure_of(error)
-
-
-def _size_of(rows: Sequence[Sequence[Any]]) -> int:
-    """Estimate the memory of rows of equal length."""
-    size = VALUE_BYTES * len(rows) * (len(rows[0]) + 1)
-    if size > JOURNAL_BYTES_MAX:
-        return size
-    return size + sum([len(v) if type(v) is str or type(v) is bytes else _size_of((v,)) for row in rows for v in row if type(v) in _SIZED])

@@ -155,8 +155,10 @@ class OpenTransaction(msgspec.Struct, eq=False):
     job: TransactionJob | None = None
     """The job whose work that statement is."""
     savepoints: list[Savepoint] = []
+    undo_mark: int | None = None
+    """The savepoint before the running statement; None while that has nothing to undo."""
     statement_mark: int | None = None
-    """Under READ COMMITTED: the savepoint from which the running statement can be repeated."""
+    """Under READ COMMITTED the same, as long as the statement can be repeated from there."""
     statements: list[ParsedStatement] = []
     """Some of its statements, to name their tables in errors."""
     imports: list[ImportJob] = []

@@ -25,8 +25,10 @@ from dsdb.sql.session.settings.kinds import CONSTANTS, DEFAULT_SETTINGS, OWN_SET
 from dsdb.sql.session.settings.values import RoleIds, Settings, check_within
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.cursors import OpenCursors
+from dsdb.sql.session.state.epoch import NO_EPOCH
 from dsdb.sql.session.state.listeners import Listener
 from dsdb.sql.session.state.open_transaction import OpenTransaction
+from dsdb.sql.session.state.statement_slots import StatementSlots
 from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.statistics.added_rows import AddedRows
 from dsdb.sql.types.styles.formats import read_date_style
@@ -74,6 +76,8 @@ class SessionState:
     id_snapshot: tuple[int, str] | None = None
     """The last result of pg_current_snapshot(), after its timestamp."""
 
+    slots = StatementSlots(sys.maxsize)
+    """Limits the statements that run at once.  Sessions without a client have no limit."""
     _settings_bytes = 0
     """At least the size of the settings, without the values that have holdings of their own."""
     _settings_memory: Holding | None = None
@@ -105,6 +109,8 @@ class SessionState:
         """The source of each default other than dsdb's own, in the words of `pg_settings.source`."""
         self.settings = Settings(self.defaults)
         """Each change replaces the whole mapping, so a transaction can keep the earlier one without a copy."""
+        self.epoch = NO_EPOCH
+        """That of its last statement."""
         self.transaction: OpenTransaction | None = None
         self.statement_txn: Transaction | None = None
         """Transaction of the running statement outside a block, for system.transactions."""
@@ -189,7 +195,7 @@ class SessionState:
     def forget_statement(self) -> None:
         """Let go of the running statement's rows and transaction, in a copy that a cached plan keeps for its user and settings."""
         self.inputs, self.next_runs, self.transaction, self.statement_txn = NO_INPUTS, (), None, None
-        self.query_text = None
+        self.query_text, self.epoch = None, NO_EPOCH
         if self.settings.holdings or self._settings_bytes > FREE_BYTES:
             # No plan depends on a user's own settings, which may be large.
             self.settings = self.settings.without_own()
@@ -343,6 +349,16 @@ class SessionState:
         self.settings, self.user = settings, settings["session_authorization"]
         self.read_only = settings["default_transaction_read_only"] == "on"
         self.memory.limit(*settings.memory_bytes)
+        self.end_epoch()
+
+    def use_database(self, name: str) -> None:
+        """Go on in another database."""
+        self.database = name
+        self.end_epoch()
+
+    def end_epoch(self) -> None:
+        """Make the next statement check its plan, after a change of the session on which plans depend."""
+        self.epoch = NO_EPOCH
 
 
 def changeable_setting(name: str) -> Setting:

@@ -26,8 +26,10 @@ from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import run_attempt
+from dsdb.sql.statements.duties import Scope
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
+from dsdb.sql.statements.transactions.block_catalog import newest_catalog, note_use
 from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS
 from dsdb.sql.statements.transactions.session_transaction import ALONE_ATTEMPTS_MAX, SessionTransactions
@@ -72,7 +74,7 @@ class ProcedureRun:
         transaction = self._begin()
         try:
             execution = self._execution = await self._new_execution(transaction)
-            _, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, None)
+            result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, Scope.PROCEDURE)
             try:
                 result.notices += await self._end(commit=True)
             except SqlError as error:
@@ -81,7 +83,7 @@ class ProcedureRun:
         except (PortError, CorruptionError, FencedTableError) as error:
             transaction = session.transaction or transaction
             transaction.fail()
-            catalog = transaction.shown_catalog or await self._attempts.present_catalog()
+            catalog = transaction.shown_catalog or await newest_catalog(services.catalogs)
             failure = await error_of_block(error, session.settings, transaction, catalog, services)
             if isinstance(error, FencedTableError) and not self._has_committed:
                 await services.catalogs.wait_unfenced(error.table_id)
@@ -138,7 +140,8 @@ class ProcedureRun:
         if not commit:
             await self._transactions.end(session)
             return ()
-        await self._attempts.note_statement(transaction, self._execution, is_held=False)
+        if (checking := note_use(self._execution, is_held=False)) is not None:
+            await checking
         has_changes = transaction.has_written or transaction.draft is not None or transaction.txn.channel_commands is not None
         await self._transactions.commit(session)
         self._has_committed |= has_changes or transaction.has_written

@@ -47,12 +47,12 @@ from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables
 from dsdb.sql.session.state.attempt import PAUSE_COST, Pace
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
-from dsdb.sql.statements.attempt import checked_reads, enter_tables, finish_statement
 from dsdb.sql.statements.audit import note_failure, note_statement
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, resolve_execute
-from dsdb.sql.statements.transactions.read_committed import RUNS_MAX
+from dsdb.sql.statements.table_use import checked_reads, enter_tables, finish_statement
+from dsdb.sql.statements.transactions.block_attempts import RUNS_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.arrays import ShapedArray
@@ -378,7 +378,7 @@ async def _run_once(
         with checked_reads(statement, execution):
             result = await (plan.run(execution) if run is None else run(plan, execution))
             found = None if result.batches is None else await table_of(result, execution)
-            await finish_statement(cached, execution)
+            await finish_statement(execution)
     finally:
         leave_formats(formats)
         session.caller.reader = reader

@@ -1,41 +1,48 @@
-"""One attempt at a statement in a transaction block: gives it the transaction's catalogue, and notes what it has used.
+"""Attempts at a statement in a transaction block.  Under READ COMMITTED it gets the newest rows and catalogue, and may run again:
+
+    present catalogue ▸ new snapshot ▸ run ─┬─▶ result
+    ▲                                       │ a locked row is newer than what the statement read; the catalogue has changed
+    └ roll back its writes, keep its locks ─┘
+
+The locks stay, so each run can lose only to rows that no earlier one has met.
 
 Invariants:
-- A statement that holds the catalogue leaves it to the transaction only if its lease covers the read timestamp.
-- Below SERIALIZABLE, the commit still checks all that a schema change has read.
+- The writes of a failed attempt are dropped.
+- A run that is repeated has sent nothing to the client, and leaves no write, notice, setting, cursor or advisory lock.
+- A transaction moves to a later catalogue only if the tables that it has written or locked allow it (`check_used`).
 - A transaction that has lost a row lock gets a conflict, and not the violation that the row's next holder has caused.
 
-Not here: what follows a failed attempt (`replay`).
+Not here: the duties of a run (`duties`), and what follows a failed attempt (`replay`).
 """
 
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 
 from dsdb.sql.bind.context.effects import may_use_rows
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.draft import check_used
-from dsdb.sql.catalog.temporary import shared_tables
 from dsdb.sql.errors import SerializationError, SqlError, UniqueViolationError
-from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
-from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyExistsError, TransactionRetryError
-from dsdb.sql.session.context.execution import Execution, Plan, StatementServices
+from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyExistsError, StatementRetryError, TransactionRetryError
+from dsdb.sql.session.context.catalog_source import CatalogSource
+from dsdb.sql.session.context.execution import Execution, StatementServices
+from dsdb.sql.session.context.port_failures import FencedTableError, check_unfenced
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.session.state.attempt import Attempt
-from dsdb.sql.session.state.conflicts import shortened
+from dsdb.sql.session.state.journal import JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.attempt import checked_reads, run_attempt
+from dsdb.sql.statements.attempt import run_attempt
+from dsdb.sql.statements.duties import Scope
 from dsdb.sql.statements.planning import StatementPlanner
-from dsdb.sql.statements.transactions.read_committed import run_at_new_snapshot
-from dsdb.storage.timestamp import from_milliseconds
+from dsdb.sql.statements.transactions.block_catalog import check_catalog_after_locks, follow_moves, newest_catalog
 
+RUNS_MAX = 100
+"""Runs of one statement under READ COMMITTED; then the client gets 40001."""
 _MISSING_OBJECT_SQLSTATES = frozenset({"42P01", "42703", "42704", "42883", "3F000"})
 """SQLSTATEs for a table, column, type or other object, function, or schema that does not exist."""
 _CONSTRAINT_CLASS = "23"
@@ -44,9 +51,6 @@ _OLD_CATALOG_HINT = (
     "The schema has changed since this transaction first read. Run it again; at READ COMMITTED with isolation_mode = 'postgres', "
     "each statement sees the present schema."
 )
-
-LEASE_MARGIN = from_milliseconds(3_000)
-"""A lease that lasts so much longer than a recent timestamp counts as valid without a fresh one."""
 
 
 class BlockAttempts:
@@ -63,37 +67,94 @@ class BlockAttempts:
         catalog: Catalog,
         statement: ParsedStatement,
         parameters: Sequence[Parameter],
-    ) -> tuple[Plan, Result]:
-        """Run a statement in the transaction.  For the first one, the caller holds the catalogue, and this releases it."""
-        is_first = transaction.catalog is None
+        step: JournalStatement | None,
+    ) -> Result:
+        """Run a statement in the transaction.  For the first one, the caller holds the catalogue, and this releases it.
+
+        step: its entry for the journal; None in a replay.
+        """
+        txn, catalogs, is_first, runs = transaction.txn, self._services.catalogs, transaction.catalog is None, 0
         if is_first:
-            session.locks.is_newer_than_reads &= transaction.txn.read_ts is not None
+            session.locks.is_newer_than_reads &= txn.read_ts is not None
         elif session.locks.is_newer_than_reads and may_use_rows(statement):
             catalog = await self._read_after_locks(session, transaction)
-        if not is_first and transaction.txn.isolation is Isolation.REPEATABLE_READ:
-            transaction.txn.begin_statement()
+        if (isolation := txn.isolation) is Isolation.REPEATABLE_READ and not is_first:
+            txn.begin_statement()
         # FETCH reads on at the snapshot of its cursor.
-        if transaction.txn.isolation is not Isolation.READ_COMMITTED or isinstance(statement.tree, FetchStatement | CloseStatement):
-            return await self._run_once(session, transaction, statement, parameters, catalog, is_held=is_first)
-        run = partial(self._run_once, session, transaction, statement, parameters, is_held=True)
-        return await run_at_new_snapshot(session, transaction, self._services.catalogs, catalog if is_first else None, run)
+        has_snapshot = isolation is Isolation.READ_COMMITTED and not isinstance(statement.tree, (FetchStatement, CloseStatement))
+        settings, cursors, sequences = session.settings, session.cursors.opened, (session.sequence_values.copy(), session.last_sequence)
+        result: Result | None = None
+        try:
+            while result is None:
+                if has_snapshot and (runs or not is_first):
+                    catalog = session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+                runs += 1
+                try:
+                    if has_snapshot:
+                        if transaction.catalog is not None and transaction.edition != catalog.edition:
+                            _move_to(catalog, transaction, transaction.catalog, catalogs)
+                        txn.begin_statement()
+                    if transaction.calls.results:
+                        transaction.calls.restart(ADVISORY_FUNCTIONS)
+                    execution = self.new_execution(session, transaction, catalog, is_held=is_first or has_snapshot, step=step)
+                    try:
+                        scope = Scope.SNAPSHOT if has_snapshot else Scope.BLOCK
+                        result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, scope)
+                    except (SqlError, KeyExistsError) as error:
+                        await self._check_failure(error, transaction, execution)
+                        raise
+                except (StatementRetryError, DeadlineExceededError, FencedTableError) as error:
+                    if (
+                        not has_snapshot
+                        or runs == RUNS_MAX
+                        or session.inputs.is_spent
+                        or transaction.statement_mark != transaction.undo_mark
+                    ):
+                        raise
+                    if transaction.undo_mark is not None:
+                        txn.rollback_to(transaction.undo_mark)
+                    session.restore_settings(settings)
+                    session.sequence_values, session.last_sequence = sequences[0].copy(), sequences[1]
+                    await session.cursors.close_after(cursors)
+                    session.locks.undo_attempt()
+                    if isinstance(error, FencedTableError):
+                        await catalogs.wait_unfenced(error.table_id)
+                    elif isinstance(error, DeadlineExceededError):
+                        await catalogs.renew_after(catalog)
+            return result
+        finally:
+            if (mark := transaction.undo_mark) is not None:
+                transaction.undo_mark = transaction.statement_mark = None
+                if has_snapshot:
+                    txn.release(mark)
+                if result is None:
+                    txn.rollback_to(mark)
 
-    async def _run_once(
-        self,
-        session: SessionState,
-        transaction: OpenTransaction,
-        statement: ParsedStatement,
-        parameters: Sequence[Parameter],
-        catalog: Catalog,
-        *,
-        is_held: bool,
-    ) -> tuple[Plan, Result]:
-        """is_held: the catalogue is the present one, without the transaction's draft, and this releases it."""
-        if transaction.calls.results:
-            transaction.calls.restart(ADVISORY_FUNCTIONS)
-        execution = self.new_execution(session, transaction, catalog, is_held=is_held)
+    async def _check_failure(self, error: SqlError | KeyExistsError, transaction: OpenTransaction, execution: Execution) -> None:
+        """Raise a conflict if another transaction may have caused the error of a run."""
+        # A routine may have given the transaction its catalogue, and a savepoint lets it go on.
+        draft, execution.draft, catalogs = execution.draft, None, self._services.catalogs
+        follow_moves(transaction, execution)
+        if draft is not None and isinstance(error, UniqueViolationError | KeyExistsError):
+            # The key may be that of another change of the same table, whose new indexes have the same ids.
+            await catalogs.renew()
+            draft.check_unchanged(draft.changes, execution.session.temporary.shown_in(await newest_catalog(catalogs)))
+        if isinstance(error, KeyExistsError) or error.sqlstate.startswith(_CONSTRAINT_CLASS):
+            await transaction.txn.check_locks(transaction.statement_mark)
+
+    def new_execution(
+        self, session: SessionState, transaction: OpenTransaction, catalog: Catalog, *, is_held: bool, step: JournalStatement | None = None
+    ) -> Execution:
+        """Return the execution of the transaction's next run.  Raises SqlErrors if its job must not run.
+
+        is_held: the catalogue is the present one, without the transaction's draft, and the execution releases it.
+        """
+        draft, calls = transaction.draft, transaction.calls
+        attempt = Attempt(catalog, catalog, calls, may_wait=transaction.may_wait, own_sequences=transaction.own_sequences, step=step)
+        shown = catalog if draft is None else draft.catalog
+        execution = Execution(self._services, session, attempt, shown, transaction.txn, True, transaction.is_alone, is_held, draft)
         # With a draft, this is the check of deferred constraints after the job's statement.
-        if transaction.job is not None and transaction.draft is None:
+        if transaction.job is not None and draft is None:
             try:
                 editor = CatalogEditor(catalog, self._services.catalogs.take_id)
                 transaction.job.begin(editor, names_of(catalog, session))
@@ -101,62 +162,7 @@ class BlockAttempts:
             except SqlError:
                 execution.release_catalog()
                 raise
-        finish = partial(_keep_catalog, transaction) if is_held else None
-        try:
-            with checked_reads(statement, execution):
-                cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, finish)
-        except (SqlError, KeyExistsError) as error:
-            # A routine may have given the transaction its catalogue, and a savepoint lets it go on.
-            draft, execution.draft = execution.draft, None
-            _follow_moves(transaction, execution)
-            if draft is not None and isinstance(error, UniqueViolationError | KeyExistsError):
-                # The key may be that of another change of the same table, whose new indexes have the same ids.
-                await self._services.catalogs.renew()
-                draft.check_unchanged(draft.changes, session.temporary.shown_in(await self.present_catalog()))
-            if isinstance(error, KeyExistsError) or error.sqlstate.startswith(_CONSTRAINT_CLASS):
-                await transaction.txn.check_locks(transaction.statement_mark)
-            raise
-        if result.batches is not None:
-            result.batches = waiting = self._services.holdable(result.batches, result.columns)
-            session.cursors.note_result(waiting)
-        await self.note_statement(transaction, execution, is_held=is_held)
-        return cached.plan, result
-
-    def new_execution(self, session: SessionState, transaction: OpenTransaction, catalog: Catalog, *, is_held: bool) -> Execution:
-        """Return the execution of the transaction's next statement."""
-        return Execution(
-            self._services,
-            session,
-            Attempt(catalog, catalog, transaction.calls, may_wait=transaction.may_wait, own_sequences=transaction.own_sequences),
-            catalog if transaction.draft is None else transaction.draft.catalog,
-            transaction.txn,
-            is_in_block=True,
-            is_alone=transaction.is_alone,
-            holds_catalog=is_held,
-            draft=transaction.draft,
-        )
-
-    async def note_statement(self, transaction: OpenTransaction, execution: Execution, *, is_held: bool) -> None:
-        """Add to a transaction what a statement and its nested ones have used.  Raises SerializationError."""
-        plan, nesting, has_newer_reads = execution.plan, execution.attempt.nesting, execution.has_locked and not is_held
-        assert plan is not None, "it has run"
-        is_query = not plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
-        if transaction.txn.isolation is not Isolation.READ_COMMITTED:
-            transaction.used |= shared_tables(execution.used_tables, execution.catalog)
-        elif not is_query or nesting is not None:
-            # The commit checks no plain read.
-            transaction.used |= shared_tables(execution.session.locks.locked_tables() | execution.attempt.written, execution.catalog)
-        if nesting is not None:
-            transaction.has_written |= nesting.is_writing
-            has_newer_reads |= nesting.has_left_catalog and (execution.has_locked or nesting.has_newer_reads)
-        if execution.attempt.written:
-            transaction.written |= execution.attempt.written
-            transaction.writers |= dict.fromkeys(execution.attempt.written, shortened(execution.text))
-        transaction.draft = execution.draft
-        if has_newer_reads and transaction.catalog is not None:
-            await self._check_catalog_after_locks(execution.session, transaction, transaction.catalog)
-        transaction.has_rows |= plan.is_reading or plan.is_writing
-        transaction.has_written |= plan.is_writing
+        return execution
 
     async def find_newer_names(self, session: SessionState, transaction: OpenTransaction, error: SqlError) -> bool:
         """After an error about a missing object, move a serializable transaction to a newer catalogue if its reads are still true.
@@ -166,14 +172,14 @@ class BlockAttempts:
         txn, base = transaction.txn, transaction.catalog
         if error.sqlstate not in _MISSING_OBJECT_SQLSTATES or base is None or txn.isolation is Isolation.READ_COMMITTED:
             return False
-        present = await self.present_catalog()
+        present = await newest_catalog(self._services.catalogs)
         if transaction.is_historical or present.version == transaction.version:
             return False
         if txn.isolation is Isolation.SERIALIZABLE and not transaction.snapshots and error.context is None and not session.inputs.is_spent:
             with suppress(TransactionRetryError, SerializationError):
                 check_used(transaction.used, transaction.written, base, present)
                 await txn.advance()
-                await self._check_catalog_after_locks(session, transaction, base)
+                await check_catalog_after_locks(session, transaction, base, self._services.catalogs)
                 return True
         error.hint = error.hint or _OLD_CATALOG_HINT
         return False
@@ -183,78 +189,18 @@ class BlockAttempts:
         assert transaction.catalog is not None, "it has read"
         if transaction.txn.isolation is Isolation.SERIALIZABLE and not transaction.is_historical and not transaction.snapshots:
             await transaction.txn.advance()
-            await self._check_catalog_after_locks(session, transaction, transaction.catalog)
+            await check_catalog_after_locks(session, transaction, transaction.catalog, self._services.catalogs)
         session.locks.is_newer_than_reads = False
         return transaction.shown_catalog or transaction.catalog
 
-    async def _check_catalog_after_locks(self, session: SessionState, transaction: OpenTransaction, catalog: Catalog) -> None:
-        """Check the catalogue again after locks have moved the read timestamp forward.  Raises SerializationError."""
-        present = await self.present_catalog()
-        # This node no longer holds an older version, so its lease no longer counts.
-        if present.edition == transaction.edition and await transaction.txn.read_timestamp() <= present.lease_expiration:
-            return
-        await self._services.catalogs.renew()
-        newer = session.temporary.shown_in(await self.present_catalog())
-        if newer.version != catalog.version or newer.edition != catalog.edition:
-            check_used(transaction.used, transaction.written, catalog, newer)
-            transaction.draft = None if transaction.draft is None else transaction.draft.onto(newer)
-        transaction.use_catalog(newer)
 
-    async def present_catalog(self) -> Catalog:
-        """Return the newest catalogue of this node, without holding it."""
-        catalogs = self._services.catalogs
-        catalog = catalogs.acquire_nowait() or await catalogs.acquire()
+def _move_to(catalog: Catalog, transaction: OpenTransaction, base: Catalog, catalogs: CatalogSource) -> None:
+    """Move a transaction from its catalogue to a held one, or release that and raise FencedTableError, SerializationError."""
+    try:
+        check_unfenced(transaction.used, catalog, transaction.txn)
+        check_used(transaction.used, transaction.written, base, catalog, owner=transaction.txn.describe().attempt)
+        transaction.draft = None if transaction.draft is None else transaction.draft.onto(catalog)
+    except BaseException:
         catalogs.release(catalog)
-        return catalog
-
-
-async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan: Plan) -> None:
-    """Give a transaction the catalogue of its first statement that needs one."""
-    has_kept = execution.attempt.nesting is not None and execution.attempt.nesting.has_left_catalog
-    if not has_kept and (plan.is_reading or plan.is_writing or execution.draft is not None):
-        # This version is still held, so it was valid at the read timestamp of the whole transaction.
-        if not _needs_no_timestamp(transaction, execution, plan):
-            await execution.check_lease()
-        if (execution.attempt.held.fences or execution.attempt.left) and transaction.read_only and not transaction.is_historical:
-            await _check_is_newest(execution)
-        transaction.use_catalog(execution.attempt.held)
-    if execution.attempt.left:
-        _follow_moves(transaction, execution)
-
-
-def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan: Plan) -> bool:
-    """Tell whether a statement has read only locked rows and own writes, under a lease that lasts well beyond the present (rule 53).
-
-    A commit of writes checks the catalogue exactly.
-    """
-    txn = execution.txn
-    if txn.read_ts is not None or txn.isolation is not Isolation.READ_COMMITTED or execution.draft is not None:
-        return False
-    # A cursor or a portal may read later, and needs its snapshot now.
-    has_all_rows = isinstance(plan, QueryPlan) and not execution.session.portal_rows_max
-    recent = txn.recent_timestamp() if plan.is_writing or (has_all_rows and (execution.has_locked or transaction.has_written)) else None
-    return recent is not None and recent + LEASE_MARGIN < execution.attempt.leased.lease_expiration
-
-
-async def _check_is_newest(execution: Execution) -> None:
-    """Raise DeadlineExceededError if a change behind a fence has committed below the read timestamp.
-
-    A dump would describe the old version of that table, and could not read it.
-    """
-    txn = execution.txn
-    if txn.isolation is not Isolation.READ_COMMITTED:
-        read_ts = await txn.read_timestamp()
-        # The statement may have moved behind a fence, or past the change, while it waited for the timestamp.
-        kept = execution.attempt.version_at(read_ts)
-        if kept.fences and await read_version(execution.services.begin(read_ts=read_ts)) != kept.version:
-            raise DeadlineExceededError("the catalogue was changed just before the transaction began")
-
-
-def _follow_moves(transaction: OpenTransaction, execution: Execution) -> None:
-    """Give a transaction the version that its first statement held at the read timestamp.  Raises DeadlineExceededError, SqlErrors."""
-    attempt, txn = execution.attempt, transaction.txn
-    # Under READ COMMITTED the next statement takes the present version anyway.
-    if attempt.left and transaction.catalog is not None and txn.read_ts is not None and txn.isolation is not Isolation.READ_COMMITTED:
-        catalog = attempt.version_at(txn.read_ts)
-        execution.draft = None if execution.draft is None else execution.draft.onto(catalog)
-        transaction.use_catalog(catalog)
+        raise
+    transaction.use_catalog(catalog)

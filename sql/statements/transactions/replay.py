@@ -1,6 +1,6 @@
 """Replays a transaction after a conflict: runs its statements again at a new timestamp, and goes on if the client would see the same.
 
-    statement ─▶ `attempt` ─▶ journal
+    statement ─▶ `recording` ─▶ journal
     conflict  ─▶ `replay`: new attempt ▸ each step of the journal ─┬─ all outcomes are the same    the transaction goes on with this attempt
                                                                    ├─ another conflict             again, REPLAYS_MAX times in all
                                                                    └─ one differs                  the old attempt is back: 40001
@@ -25,17 +25,10 @@ import pyarrow as pa
 import trio
 from msgspec.structs import replace
 
-from dsdb.sql.admin.show import ShowPlan
-from dsdb.sql.bind.context.effects import catalog_change
-from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.compatibility import can_repeat
 from dsdb.sql.catalog.draft import OutdatedTableError
-from dsdb.sql.cursors.statements import DECLARE_TAG, DeclarePlan
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.functions.call_record import RUNNING_CALLS, OtherCallsError
-from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
@@ -49,23 +42,19 @@ from dsdb.sql.ports.transactions import (
     TransactionRetryError,
 )
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
-from dsdb.sql.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows, rows_of_batch
-from dsdb.sql.session.commands.notifications import ChannelPlan
-from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.context.port_failures import FencedTableError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.conflicts import ReplayCounters
 from dsdb.sql.session.state.cursors import OpenCursors
-from dsdb.sql.session.state.holdable_batches import HoldableBatches
-from dsdb.sql.session.state.journal import JournalSavepoint, JournalStatement, Outcome, StreamRecorder, failure_of
+from dsdb.sql.session.state.journal import JournalSavepoint, JournalStatement, Outcome, failure_of
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.trigger_queue import DeferredQueue
-from dsdb.sql.statements.prepared import PreparePlan
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
+from dsdb.sql.statements.transactions.recording import shown_result
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.errors import CorruptionError
 
@@ -79,58 +68,26 @@ PAUSE_SECONDS = 0.005
 """Back-off for each earlier replay, unless the transaction holds locks."""
 
 CONFLICTS = (TransactionRetryError, DeadlineExceededError, FencedTableError, OutdatedTableError)
-_REPLAYED = (QueryPlan, CallPlan, DoPlan, DeclarePlan, SetConstraintsPlan, ShowPlan, ChannelPlan)
-"""Plans whose only effects are writes of the transaction and recorded calls."""
-_TRANSIENT_SQLSTATES = ("08", "40", "53", "55P03", "57", "58")
-"""Beginnings of the SQLSTATEs that tell the client nothing about rows, such as that of a timeout."""
 
 
 class Replayer:
-    """Records and replays the transactions of a node's sessions."""
+    """Replays the transactions of a node's sessions."""
 
     def __init__(self, services: Services, attempts: BlockAttempts) -> None:
         self._services = services
         self._attempt = attempts.attempt
 
-    # Recording.
-
-    async def attempt(
-        self,
-        session: SessionState,
-        transaction: OpenTransaction,
-        catalog: Catalog,
-        statement: ParsedStatement,
-        parameters: Sequence[Parameter],
-    ) -> Result:
-        """Run a client's statement once, and record its outcome."""
-        calls, settings, cursors = transaction.calls, session.settings, session.cursors.opened
-        sequences, had_draft = session.sequence_values.copy(), transaction.draft is not None
-        step = JournalStatement(statement, parameters, settings, transaction.constraint_modes, sequences, session.last_sequence, calls)
-        step.query_text = session.query_text
-        RUNNING_CALLS.set(calls)
-        try:
-            plan, result = await self._attempt(session, transaction, catalog, statement, parameters)
-        except CONFLICTS:
-            # The statement may run again, and must not find its own schema changes then.  With an earlier draft nothing is replayed.
+    async def undo(
+        self, session: SessionState, transaction: OpenTransaction, step: JournalStatement, error: Exception, *, had_draft: bool
+    ) -> None:
+        """After a conflict, return the session to its state before a statement, which may run again."""
+        if isinstance(error, CONFLICTS):
+            # It must not find its own schema changes then.  With an earlier draft nothing is replayed.
             transaction.draft = transaction.draft if had_draft else None
             session.locks.undo_attempt()
-            session.restore_settings(settings)
-            session.sequence_values, session.last_sequence = sequences, step.last_sequence
-            await session.cursors.close_after(cursors)
-            raise
-        except SqlError as error:
-            _record_failure(session, transaction, step, error)
-            raise
-        finally:
-            step.began = session.statement_began
-            RUNNING_CALLS.set(None)
-        if transaction.draft is not None:
-            transaction.journal.close()
-        elif transaction.journal.is_open and _uses_attempt(plan, transaction):
-            _record(session, transaction, step, plan, _shown(session, result, cursors))
-        return result
-
-    # Replaying.
+            session.restore_settings(step.settings)
+            session.sequence_values, session.last_sequence = dict(step.sequence_values), step.last_sequence
+            await session.cursors.close_after(step.cursors)
 
     async def replay(
         self, session: SessionState, transaction: OpenTransaction, conflict: Exception, began: float, *, is_commit: bool = False
@@ -239,9 +196,9 @@ class Replayer:
         while True:
             session.next_runs, cursors = left, session.cursors.opened
             catalog = transaction.catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
-            _, result = await self._attempt(session, transaction, catalog, step.statement, parameters)
+            result = await self._attempt(session, transaction, catalog, step.statement, parameters, None)
             if not step.next_runs:
-                return _shown(session, result, cursors)
+                return result if session.cursors.opened == cursors else shown_result(session, result)
             notices += result.notices
             changed, left = changed + (result.row_count or 0), left[result.runs - 1 :]
             if not left:
@@ -265,53 +222,6 @@ def _has_same_tables(old: OpenTransaction, replayed: OpenTransaction) -> bool:
         return True
     pairs = [(base.table_by_id(table_id), present.table_by_id(table_id)) for table_id in old.used]
     return all(used is None or (now is not None and can_repeat(used, now)) for used, now in pairs)
-
-
-def _uses_attempt(plan: Plan, transaction: OpenTransaction) -> bool:
-    """Tell whether a statement may have read rows, or left something for the commit."""
-    if plan.is_reading or plan.is_writing:
-        return type(plan) is not PreparePlan
-    if transaction.txn.channel_commands is None:
-        return False
-    return isinstance(plan, ChannelPlan | DeclarePlan) or (isinstance(plan, QueryPlan) and plan.has_effects)
-
-
-def _shown(session: SessionState, result: Result, cursors: int) -> Result:
-    """Return a statement's result, or the rows of the cursor that it has opened.  cursors: opened before."""
-    if session.cursors.opened == cursors or result.tag != DECLARE_TAG:
-        return result
-    _, cursor = session.cursors.named()[-1]
-    return Result(result.tag, columns=cursor.columns, batches=cursor.batches, notices=result.notices)
-
-
-def _record(session: SessionState, transaction: OpenTransaction, step: JournalStatement, plan: Plan, result: Result) -> None:
-    journal, outcome, batches = transaction.journal, step.outcome, result.batches
-    # A cursor with locks or calls has batches of its own kind, which use the attempt at each FETCH.
-    is_unfinished = result.rest is not None or (batches is not None and type(batches) is not HoldableBatches)
-    if not isinstance(plan, _REPLAYED) or session.inputs.shape or is_unfinished:
-        journal.close()
-        return
-    is_plain_read = isinstance(plan, QueryPlan) and not plan.has_effects
-    if is_plain_read and transaction.txn.isolation is Isolation.READ_COMMITTED and not journal.has_statements:
-        return  # it has a snapshot of its own, and cannot rely on a lock of the transaction
-    outcome.columns, outcome.row_count, outcome.notices = result.columns, result.row_count, result.notices
-    if result.rows is not None:
-        outcome.rows = tuple(result.rows)
-    elif isinstance(batches, HoldableBatches):
-        batches.watcher = StreamRecorder(journal, outcome)
-    else:
-        step.next_runs = session.next_runs[: result.runs - 1]
-    journal.add(step)
-
-
-def _record_failure(session: SessionState, transaction: OpenTransaction, step: JournalStatement, error: SqlError) -> None:
-    if not transaction.savepoints or error.sqlstate.startswith(_TRANSIENT_SQLSTATES):
-        return
-    if step.statement.row_tree is not None and catalog_change(step.statement) is None and not session.inputs.shape:
-        step.outcome.failure = failure_of(error)
-        transaction.journal.add(step)
-    else:
-        transaction.journal.close()
 
 
 def _repeat_mark(step: JournalSavepoint, transaction: OpenTransaction, marks: list[int]) -> None:

@@ -9,7 +9,7 @@ fails only by one of its own tables.  The transaction's own schema changes are a
 
 Invariants:
 - All statements of a transaction read at one timestamp, see the writes of earlier ones, and use one version of the catalogue, with the
-  changes of earlier ones, but with the present rights.  READ COMMITTED renews both for each statement (`read_committed`).
+  changes of earlier ones, but with the present rights.  READ COMMITTED renews both for each statement (`block_attempts`).
 - The writes of a failed statement are dropped.
 - After a conflict, the transaction goes on only if a replay shows the client the same as before (`replay`).
 - After a COMMIT that raised an error, no transaction is open.
@@ -22,7 +22,6 @@ from collections.abc import Sequence
 import trio
 
 from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_always_serializable, is_refused_in_block
-from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
@@ -37,7 +36,7 @@ from dsdb.sql.errors import (
     SqlError,
     UnknownOutcomeError,
 )
-from dsdb.sql.functions.call_record import CallRecord
+from dsdb.sql.functions.call_record import RUNNING_CALLS, CallRecord
 from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
@@ -53,15 +52,17 @@ from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.context.port_failures import RETRY_HINT, DeadlockDetectedError, FencedTableError, fenced_table, to_sql_error
 from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
-from dsdb.sql.session.state.journal import Journal
+from dsdb.sql.session.state.journal import Journal, JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState, is_plain_setting
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
+from dsdb.sql.statements.transactions.block_catalog import newest_catalog
 from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
+from dsdb.sql.statements.transactions.recording import record_failure
 from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS, Replayer
 from dsdb.sql.statements.transactions.table_fences import fencing_tables
 from dsdb.sql.statements.transactions.temporary_commit import TemporaryCommit
@@ -104,13 +105,17 @@ class SessionTransactions:
                 if begin is Begin.IMPLICIT and (statement.as_of is not None or commits_itself(statement)):
                     return None
                 self.begin(session, is_implicit=begin is Begin.IMPLICIT)
-            return await self._run_within(session, statement, parameters)
+            transaction = session.transaction
+            assert transaction is not None
+            if (change := catalog_change(statement)) and is_refused_in_block(change) and transaction.status is TransactionStatus.ACTIVE:
+                if transaction.read_only:
+                    check_read_only(statement, session)
+                refuse_change(change, transaction)
+                await self.commit(session)
+                return None
+            return await self.run_within(session, statement, parameters)
         except BaseException as error:
-            transaction = transaction or session.transaction
-            _note_failure(session, transaction, error)
-            is_postgres_mode = transaction is not None and transaction.is_postgres_mode
-            if is_postgres_mode and isinstance(error, SqlError) and isinstance(error.__cause__, DeadlockError):
-                raise DeadlockDetectedError("deadlock detected", detail=error.detail, hint=RETRY_HINT) from error.__cause__
+            fail_block(session, transaction or session.transaction, error)
             raise
 
     async def run_alone(
@@ -137,8 +142,7 @@ class SessionTransactions:
                 transaction.journal.close()
             try:
                 async with fencing_tables(closed, transaction.txn.describe().attempt, self._services.catalogs):
-                    result = await self._run_within(session, statement, parameters)
-                    assert result is not None, "nothing that must be alone"
+                    result = await self.run_within(session, statement, parameters)
                     if job is not None:
                         job.end(transaction.txn)
                     await self.commit(session)
@@ -165,7 +169,7 @@ class SessionTransactions:
         transaction = self.begin(session, is_implicit=False)
         transaction.may_wait = False
         try:
-            result = await self._run_within(session, statement, parameters)
+            result = await self.run_within(session, statement, parameters)
             if transaction.deferred or transaction.txn.channel_commands is not None:
                 return None
             await self.commit(session)
@@ -190,77 +194,69 @@ class SessionTransactions:
 
     # Statements in a transaction.
 
-    async def _run_within(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result | None:
-        transaction = session.transaction
+    async def run_within(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
+        """Run a statement in the open transaction, which is replayed after a conflict.  Raises SqlErrors."""
+        transaction, catalogs, cursors = session.transaction, self._services.catalogs, session.cursors
         assert transaction is not None
         if transaction.status is TransactionStatus.FAILED:
             raise failed_transaction()
-        change = catalog_change(statement)
-        if change is not None:
-            if transaction.read_only:
-                check_read_only(statement, session)
-            if is_refused_in_block(change):
-                refuse_change(change, transaction)
-                await self.commit(session)
-                return None
         if statement.as_of is not None:
             raise FeatureNotSupportedError(
                 "AS OF SYSTEM TIME is not supported for one statement of a transaction", hint="Give it to BEGIN, or commit first."
             )
         if transaction.read_only:
             check_read_only(statement, session)
-        if session.cursors:
-            await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
+        if cursors.by_name or cursors.results:
+            await cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
         transaction.note_statement(statement)
         if transaction.is_postgres_mode is None and not is_about_settings(statement):
             is_serializable = is_always_serializable(statement) if transaction.is_alone else begins_dump(statement, transaction)
             transaction.fix_isolation(session.settings, is_serializable=is_serializable)
-        result = await self._attempts(session, transaction, statement, parameters)
-        if transaction.is_alone or not transaction.may_wait:
-            # The caller repeats the whole transaction.
-            transaction.journal.close()
-        transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
-        return result
-
-    async def _attempts(
-        self, session: SessionState, transaction: OpenTransaction, statement: ParsedStatement, parameters: Sequence[Parameter]
-    ) -> Result:
         if transaction.catalog is not None:
             # While this node has a lease, others wait for it before a change of rights takes effect.
-            catalogs = self._services.catalogs
-            if catalogs.is_old:
+            if (present := catalogs.present_nowait()) is None:
                 await catalogs.renew()
-            catalogs.release(present := catalogs.acquire_nowait() or await catalogs.acquire())
+                present = await newest_catalog(catalogs)
             if present.version != transaction.rights_version:
                 transaction.use_rights_of(present)
-        transaction.calls, renewals = transaction.calls if transaction.is_alone and not transaction.has_queried else CallRecord(), 0
+        calls = transaction.calls = transaction.calls if transaction.is_alone and not transaction.has_queried else CallRecord()
+        renewals = 0
         while True:
-            began = self._services.clock()
-            mark = transaction.txn.savepoint(is_kept=False)
-            catalog = transaction.shown_catalog or session.temporary.shown_in(await self._acquire_catalog())
+            began, draft = self._services.clock(), transaction.draft
+            catalog = transaction.catalog if draft is None else draft.catalog
+            catalog = catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+            modes, sequences, last = transaction.constraint_modes, session.sequence_values.copy(), session.last_sequence
+            step = JournalStatement(
+                statement, parameters, session.settings, modes, sequences, last, calls, session.query_text, cursors.opened
+            )
+            RUNNING_CALLS.set(calls)
             try:
-                return await self._replayer.attempt(session, transaction, catalog, statement, parameters)
+                result = await self._block_attempts.attempt(session, transaction, catalog, statement, parameters, step)
+                break
             except (PortError, CorruptionError, FencedTableError, OutdatedTableError) as error:
-                transaction.txn.rollback_to(mark)
+                await self._replayer.undo(session, transaction, step, error, had_draft=draft is not None)
                 if await self._replayer.replay(session, transaction, error, began):
                     continue
                 is_first = transaction.catalog is None and not session.inputs.is_spent
                 if isinstance(error, DeadlineExceededError) and is_first and (renewals := renewals + 1) < ALONE_ATTEMPTS_MAX:
                     # No earlier statement has used rows, so the attempt can go on under a new lease.
-                    await self._services.catalogs.renew_after(catalog)
+                    await catalogs.renew_after(catalog)
                     continue
                 transaction.fail()
                 if isinstance(error, OutdatedTableError):
                     raise
                 raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
-            except BaseException as error:
-                transaction.txn.rollback_to(mark)
-                if not isinstance(error, SqlError) or not await self._block_attempts.find_newer_names(session, transaction, error):
+            except SqlError as error:
+                record_failure(session, transaction, step, error)
+                if not await self._block_attempts.find_newer_names(session, transaction, error):
                     raise
-
-    async def _acquire_catalog(self) -> Catalog:
-        catalogs = self._services.catalogs
-        return catalogs.acquire_nowait() or await catalogs.acquire()
+            finally:
+                RUNNING_CALLS.set(None)
+        if transaction.is_alone or not transaction.may_wait:
+            # The caller repeats the whole transaction.
+            transaction.journal.close()
+        transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
+        return result
 
     # Statements that control it.
 
@@ -350,7 +346,7 @@ class SessionTransactions:
                     raise ActiveTransactionError("AS OF SYSTEM TIME must be set before any query")
                 transaction.read_past(self._services.begin(read_ts=await past_timestamp(statement.as_of, self._services)))
         except PortError as error:
-            catalog = await self._block_attempts.present_catalog()
+            catalog = await newest_catalog(self._services.catalogs)
             raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
         if statement.level is not None:
             transaction.set_level(statement.level, session.settings)
@@ -388,13 +384,13 @@ class SessionTransactions:
         # This step can be repeated, although it may follow a COPY that has read its stream.
         inputs, session.inputs = session.inputs, NO_INPUTS
         try:
-            result = await self._run_within(session, _CHECK_CONSTRAINTS, ())
+            result = await self.run_within(session, _CHECK_CONSTRAINTS, ())
         except BaseException:
             await self.end(session)
             raise
         finally:
             session.inputs = inputs
-        transaction.is_checked, transaction.last_notices = True, () if result is None else result.notices
+        transaction.is_checked, transaction.last_notices = True, result.notices
 
     async def _commit_with_channels(self, session: SessionState, transaction: OpenTransaction) -> None:
         try:
@@ -506,7 +502,7 @@ class SessionTransactions:
                 await catalogs.wait_unfenced(fenced)
             if self._services.watches.by_table:
                 await take_implicit(session, self._services)
-            catalog = await self._acquire_catalog()
+            catalog = catalogs.acquire_nowait() or await catalogs.acquire()
             try:
                 fenced = fenced_table(transaction.used, catalog, transaction.txn)
                 if fenced is None:
@@ -537,10 +533,14 @@ class SessionTransactions:
         await commit_with_draft(session, transaction, draft, services, committed)
 
 
-def _note_failure(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:
+def fail_block(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:
+    """Fail a transaction, if it is still open, after the error of a client's statement.  Raises DeadlockDetectedError in its place."""
     if isinstance(error, SerializationError) and transaction is not None:
         session.retry_start_ts = transaction.txn.start_ts
     session.fail_transaction()
+    is_postgres_mode = transaction is not None and transaction.is_postgres_mode
+    if is_postgres_mode and isinstance(error, SqlError) and isinstance(error.__cause__, DeadlockError):
+        raise DeadlockDetectedError("deadlock detected", detail=error.detail, hint=RETRY_HINT) from error.__cause__
 
 
 def failed_transaction() -> FailedTransactionError:

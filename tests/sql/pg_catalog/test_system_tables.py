@@ -53,7 +53,7 @@ def test_locks_show_their_rows() -> None:
         await database.run(SessionState(), "CREATE TABLE two (a TEXT, b INT, PRIMARY KEY (b, a))")
         session = SessionState()
         await database.run(session, "CREATE DATABASE elsewhere")
-        session.database = "elsewhere"
+        session.use_database("elsewhere")
         await database.run(session, "CREATE TABLE one (id BIGINT PRIMARY KEY)")
         catalog = database.catalogs.acquire_nowait()
         assert catalog is not None

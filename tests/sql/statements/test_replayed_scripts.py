@@ -20,7 +20,7 @@ WITH_BLOCKS = [path for path in SCRIPTS if "BEGIN" in (text := path.read_text())
 @pytest.mark.long
 @pytest.mark.parametrize("path", WITH_BLOCKS, ids=lambda path: path.stem)
 def test_script_with_replays(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    run_within, differing = SessionTransactions._run_within, []
+    run_within, differing = SessionTransactions.run_within, []
 
     async def replay_first(self, session, statement, parameters):
         transaction = session.transaction
@@ -30,7 +30,7 @@ def test_script_with_replays(path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
             differing.append(transaction.differing)
         return await run_within(self, session, statement, parameters)
 
-    monkeypatch.setattr(SessionTransactions, "_run_within", replay_first)
+    monkeypatch.setattr(SessionTransactions, "run_within", replay_first)
     monkeypatch.setattr(replay, "REPLAYS_MAX", 1_000)
     monkeypatch.setattr(replay, "REPLAY_SECONDS_MAX", 1_000)
     monkeypatch.setattr(replay, "PAUSE_SECONDS", 0)

@@ -1,0 +1,131 @@
+"""Gives a transaction block its catalogue, and notes which tables its statements have used, for the checks of its commit.
+
+Invariants:
+- A statement that holds the catalogue leaves it to the transaction only if its lease covers the read timestamp.
+"""
+
+from collections.abc import Awaitable
+
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_rows import read_version
+from dsdb.sql.catalog.draft import check_used
+from dsdb.sql.catalog.temporary import shared_tables
+from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation
+from dsdb.sql.session.context.catalog_source import CatalogSource
+from dsdb.sql.session.context.execution import Execution, Plan
+from dsdb.sql.session.state.conflicts import shortened
+from dsdb.sql.session.state.open_transaction import OpenTransaction
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.storage.timestamp import from_milliseconds
+
+LEASE_MARGIN = from_milliseconds(3_000)
+"""A lease that lasts so much longer than a recent timestamp counts as valid without a fresh one."""
+
+
+async def keep_catalog(execution: Execution) -> None:
+    """Give a transaction the catalogue of its first statement that needs one."""
+    transaction, attempt, plan = execution.session.transaction, execution.attempt, execution.plan
+    assert transaction is not None, "only in a block"
+    assert plan is not None, "it has run"
+    has_kept = attempt.nesting is not None and attempt.nesting.has_left_catalog
+    if not has_kept and (plan.is_reading or plan.is_writing or execution.draft is not None):
+        # This version is still held, so it was valid at the read timestamp of the whole transaction.
+        read_ts = execution.txn.read_ts
+        if not _needs_no_timestamp(transaction, execution, plan) if read_ts is None else read_ts > attempt.leased.lease_expiration:
+            await execution.check_lease()
+        if (attempt.held.fences or attempt.left) and transaction.read_only and not transaction.is_historical:
+            await _check_is_newest(execution)
+        transaction.use_catalog(attempt.held)
+    if attempt.left:
+        follow_moves(transaction, execution)
+
+
+def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan: Plan) -> bool:
+    """Tell whether a statement has read only locked rows and own writes, under a lease that lasts well beyond the present (rule 53).
+
+    A commit of writes checks the catalogue exactly.
+    """
+    txn = execution.txn
+    if txn.isolation is not Isolation.READ_COMMITTED or execution.draft is not None:
+        return False
+    # A cursor or a portal may read later, and needs its snapshot now.
+    has_all_rows = isinstance(plan, QueryPlan) and not execution.session.portal_rows_max
+    recent = txn.recent_timestamp() if plan.is_writing or (has_all_rows and (execution.has_locked or transaction.has_written)) else None
+    return recent is not None and recent + LEASE_MARGIN < execution.attempt.leased.lease_expiration
+
+
+async def _check_is_newest(execution: Execution) -> None:
+    """Raise DeadlineExceededError if a change behind a fence has committed below the read timestamp.
+
+    A dump would describe the old version of that table, and could not read it.
+    """
+    txn = execution.txn
+    if txn.isolation is not Isolation.READ_COMMITTED:
+        read_ts = await txn.read_timestamp()
+        # The statement may have moved behind a fence, or past the change, while it waited for the timestamp.
+        kept = execution.attempt.version_at(read_ts)
+        if kept.fences and await read_version(execution.services.begin(read_ts=read_ts)) != kept.version:
+            raise DeadlineExceededError("the catalogue was changed just before the transaction began")
+
+
+def follow_moves(transaction: OpenTransaction, execution: Execution) -> None:
+    """Give a transaction the version that its first statement held at the read timestamp.  Raises DeadlineExceededError, SqlErrors."""
+    attempt, txn = execution.attempt, transaction.txn
+    # Under READ COMMITTED the next statement takes the present version anyway.
+    if attempt.left and transaction.catalog is not None and txn.read_ts is not None and txn.isolation is not Isolation.READ_COMMITTED:
+        catalog = attempt.version_at(txn.read_ts)
+        execution.draft = None if execution.draft is None else execution.draft.onto(catalog)
+        transaction.use_catalog(catalog)
+
+
+def note_use(execution: Execution, result: Result | None = None, *, is_held: bool) -> Awaitable[None] | None:
+    """Add to a transaction what a statement and its nested ones have used.  Raises SerializationError.
+
+    is_held: the statement has begun with the present catalogue.
+    """
+    transaction, attempt, plan = execution.session.transaction, execution.attempt, execution.plan
+    assert transaction is not None, "only in a block"
+    assert plan is not None, "it has run"
+    nesting, has_newer_reads = attempt.nesting, execution.has_locked and not is_held
+    is_query = not plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
+    if transaction.txn.isolation is not Isolation.READ_COMMITTED:
+        if nesting is not None or not transaction.used.issuperset(execution.tables):
+            transaction.used |= shared_tables(execution.used_tables, execution.catalog)
+    elif not is_query or nesting is not None:
+        # The commit checks no plain read.
+        transaction.used |= shared_tables(execution.session.locks.locked_tables() | attempt.written, execution.catalog)
+    if nesting is not None:
+        transaction.has_written |= nesting.is_writing
+        has_newer_reads |= nesting.has_left_catalog and (execution.has_locked or nesting.has_newer_reads)
+    if attempt.written:
+        transaction.written |= attempt.written
+        transaction.writers |= dict.fromkeys(attempt.written, shortened(execution.text))
+    transaction.draft = execution.draft
+    transaction.has_rows |= plan.is_reading or plan.is_writing
+    transaction.has_written |= plan.is_writing
+    if not has_newer_reads or transaction.catalog is None:
+        return None
+    return check_catalog_after_locks(execution.session, transaction, transaction.catalog, execution.services.catalogs)
+
+
+async def check_catalog_after_locks(session: SessionState, transaction: OpenTransaction, catalog: Catalog, catalogs: CatalogSource) -> None:
+    """Check the catalogue again after locks have moved the read timestamp forward.  Raises SerializationError."""
+    present = await newest_catalog(catalogs)
+    # This node no longer holds an older version, so its lease no longer counts.
+    if present.edition == transaction.edition and await transaction.txn.read_timestamp() <= present.lease_expiration:
+        return
+    await catalogs.renew()
+    newer = session.temporary.shown_in(await newest_catalog(catalogs))
+    if newer.version != catalog.version or newer.edition != catalog.edition:
+        check_used(transaction.used, transaction.written, catalog, newer)
+        transaction.draft = None if transaction.draft is None else transaction.draft.onto(newer)
+    transaction.use_catalog(newer)
+
+
+async def newest_catalog(catalogs: CatalogSource) -> Catalog:
+    """Return the newest catalogue of this node, without holding it."""
+    catalog = catalogs.acquire_nowait() or await catalogs.acquire()
+    catalogs.release(catalog)
+    return catalog
