@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import cached_property
 from types import EllipsisType
-from typing import Any, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 import trio
@@ -193,13 +193,11 @@ class _Write:
         self.compiled = CompiledWrite(write, scalars, compile_operator)
         self._steps = self.compiled.steps(write.actions[0], given)
 
-    async def run(self, olds: Sequence[Row], rows: Sequence[Row], execution: Execution, kept: Iterable[int] = ()) -> None:
-        """Write rows.  kept: positions of columns that an UPDATE sets to the values that they have."""
+    async def run(self, olds: Sequence[Row], rows: Sequence[Row], execution: Execution) -> None:
+        """Write rows."""
         if rows:
             compiled = self.compiled
-            writing = Writing(
-                compiled.write.writer, compiled.triggers, begin_run(execution), execution, compiled.positions.difference(kept)
-            )
+            writing = Writing(compiled.write.writer, compiled.triggers, begin_run(execution), execution, compiled.positions)
             await self._steps.all_rows(olds, rows, writing)
             await writing.finish()
 
@@ -220,8 +218,6 @@ class _TableChanges:
         self._delete = _Write(bind_row_change(target, binder, None))
         family = binder.catalog.family(table.table_id) if table.partition_key is not None else (table,)
         self.has_triggers = any(each.is_row and each.firing.holds(is_replica=True) for member in family for each in member.triggers)
-        self._writer = self._insert.compiled.write.writer
-        self._indexed = frozenset(self._writer.primary.inputs).union(*[index.inputs for index in self._writer.secondary])
 
     @cached_property
     def _finder(self) -> RowFinder:
@@ -245,8 +241,7 @@ class _TableChanges:
         deleted = [slot.stored for slot in slots if slot.stored is not None and slot.values is None]
         await self._delete.run(deleted, deleted, execution)
         updated = [(slot.stored, slot.values) for slot in slots if slot.stored is not None and slot.values is not None]
-        kept = [at for number, at in enumerate(self._positions) if at in self._indexed and _are_equal(updated, at, number)]
-        await self._update.run([old for old, _ in updated], [(*old, *new) for old, new in updated], execution, kept)
+        await self._update.run([old for old, _ in updated], [(*old, *new) for old, new in updated], execution)
         inserted = [tuple(slot.values) for slot in slots if slot.stored is None and slot.values is not None]
         if len(inserted) >= BLOCKS_FROM_ROWS and self._positions and not self.has_triggers:
             await Loading(self._load, execution).write(self._batches(inserted))
@@ -325,12 +320,6 @@ def _reader(column: ColumnDescriptor, execution: Execution) -> Callable[[str], D
     find = object_conversion(column.type, execution.services.pg_catalog(execution).object_id)
     assert find is not None, column
     return lambda text: find(read(text))
-
-
-def _are_equal(updated: Sequence[tuple[Row, Sequence[Any]]], position: int, number: int) -> bool:
-    """Tell whether all updates leave a column as it is stored.  Equality is not enough for 1.0 and 1.00, or for 0.0 and -0.0."""
-    olds, news = [old[position] for old, _ in updated], [new[number] for _, new in updated]
-    return olds == news and repr(olds) == repr(news)
 
 
 def _spelled(sent: SentTable, texts: Texts, numbers: Sequence[int] = ()) -> str:

@@ -8,19 +8,20 @@ Invariants:
 """
 
 from collections.abc import AsyncGenerator, Collection, Sequence
+from contextlib import AbstractContextManager
 
 import numpy as np
 import pyarrow as pa
 import trio
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
-from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.inverted.stored_entries import ENTRY_BYTES, classes_of, stored_entries
 from dsdb.sql.table.table_rows import Row, out_of_range, picker, rows_of
 from dsdb.sql.table.writer import IndexEntries, RowFunction
 from dsdb.storage.errors import ValueRangeError
+from dsdb.storage.python_source import Source
 
 BATCH_ENTRIES = 262_144
 """Entries of one record batch: about 6 MB."""
@@ -78,13 +79,23 @@ class InvertedEntries(IndexEntries):
         key = self._row_key(row)
         return [entry + key for entry in sorted(self._beginnings(row))]
 
-    def replace(self, old: Row, new: Row, txn: Transaction) -> None:
-        """See `IndexEntries`.  The row keeps its key."""
-        olds, news, key = self._beginnings(old), self._beginnings(new) if self.is_kept else set(), self._row_key(new)
-        for entry in sorted(olds - news):
-            txn.delete(self.rows.key(entry + key))
-        for entry in sorted(news - olds if self.index.state is IndexState.PUBLIC else news):
-            txn.put(self.rows.key(entry + key), self.rows.value(entry + key))
+    def _each_entry(self, source: Source, row: str) -> AbstractContextManager[None]:
+        return source.block(f"for entry in {source.bind(self.entries, 'entries')}({row})")
+
+    def _emit_replacement(self, source: Source, *, moves_keys: bool) -> None:
+        source.line(f"removed, added = {source.bind(self._replaced, 'replaced')}(old, row)")
+        with source.block("for entry in removed"):
+            self._emit_removal(source, "()", moves_keys=moves_keys)
+        with source.block("for entry in added"):
+            self._emit_addition(source)
+
+    def _replaced(self, old: Row, new: Row) -> tuple[list[Row], list[Row]]:
+        """Return the entries that an update removes, and those that it adds."""
+        olds, news = self._beginnings(old), self._beginnings(new) if self.is_kept else set()
+        old_key, key = self._row_key(old), self._row_key(new)
+        is_same_row = old_key == key and repr(old_key) == repr(key)
+        kept = olds & news if is_same_row and self.index.state is IndexState.PUBLIC else set()
+        return [entry + old_key for entry in sorted(olds - kept)], [entry + key for entry in sorted(news - kept)]
 
     async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch, None]:
         """See `IndexEntries`.  The entries of a row come in no order."""

@@ -11,9 +11,11 @@ Invariants:
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from decimal import Decimal
-from functools import reduce
+from functools import cached_property, reduce
+from itertools import repeat
 from typing import Any, NamedTuple, Protocol
 
+import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -24,7 +26,7 @@ from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, 
 from dsdb.sql.table.exclusion.rule import ExclusionRule, NewRows
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.partitions.tree import Families, PartitionTree, partition_tree
-from dsdb.sql.table.table_rows import Row, TableRows, rows_of
+from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
 from dsdb.sql.types.key_forms import compare_alike, key_form, unpadded
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
@@ -73,6 +75,8 @@ class Reference:
         """Positions of the foreign key's columns in the child's rows, in the order of the parent's index."""
         self.parent_positions = tuple([parent_positions[column_id] for column_id in own_ids or ids])
         """Positions of the parent's columns in its rows, in the same order."""
+        self.child_values, self.parent_values = picker(self.child_positions), picker(self.parent_positions)
+        """Return these values of a row."""
         kinds = [
             (child.columns[ours].type, parent.columns[theirs].type) for ours, theirs in zip(self.child_positions, self.parent_positions)
         ]
@@ -84,16 +88,32 @@ class Reference:
         self._converters = None if self.is_alike else [_converter(ours, theirs) for ours, theirs in kinds]
         self._access = _access(child, [pairs[column_id] for column_id in ids]) if self.is_alike else None
 
-    def key_in_child(self, row: Sequence[Datum]) -> bytes | None:
-        """Return the key that a row of the child refers to; None if it refers to nothing."""
+    @cached_property
+    def key_in_child(self) -> Callable[[Sequence[Datum]], bytes | None]:
+        """Returns the key that a row of the child refers to; None if it refers to nothing."""
+        return self._key_maker(self.child_positions, self._define_key_in_child) if self.is_alike else self._define_key_in_child
+
+    @cached_property
+    def key_of_new(self) -> Callable[[Sequence[Datum]], bytes | None]:
+        """Does the same for a new row.  Raises ForeignKeyViolationError for MATCH FULL."""
+        return self._key_of_full if self.foreign_key.is_full else self.key_in_child
+
+    @cached_property
+    def key_in_parent(self) -> Callable[[Sequence[Datum]], bytes | None]:
+        """Returns the key of a row of the parent; None if no row can refer to it, because of a NULL."""
+        return self._key_maker(self.parent_positions, lambda row: self._key(self.parent_values(row)))
+
+    def _key_maker(self, positions: Sequence[int], define: Callable[[Sequence[Datum]], bytes | None]) -> Callable[..., bytes | None]:
+        return self._parent_rows.key_maker(positions, define) if self.tree is None else define
+
+    def _define_key_in_child(self, row: Sequence[Datum]) -> bytes | None:
         values = self.child_values(row)
         if self._converters is not None:
-            values = [None if value is None else convert(value) for convert, value in zip(self._converters, values)]
+            values = tuple([None if value is None else convert(value) for convert, value in zip(self._converters, values)])
         return self._key(values)
 
-    def key_of_new(self, row: Sequence[Datum]) -> bytes | None:
-        """Return the key that a new row of the child refers to, if any.  Raises ForeignKeyViolationError for MATCH FULL."""
-        if self.foreign_key.is_full and 0 < self.child_values(row).count(None) < len(self.child_positions):
+    def _key_of_full(self, row: Sequence[Datum]) -> bytes | None:
+        if 0 < self.child_values(row).count(None) < len(self.child_positions):
             name = self.foreign_key.name
             error = ForeignKeyViolationError(
                 f'insert or update on table "{self.child.name}" violates foreign key constraint "{name}"',
@@ -102,30 +122,18 @@ class Reference:
             raise concerning(error, self.child, constraint=name)
         return self.key_in_child(row)
 
-    def key_in_parent(self, row: Sequence[Datum]) -> bytes | None:
-        """Return the key of a row of the parent; None if no row can refer to it, because of a NULL."""
-        return self._key(self.parent_values(row))
-
     def removed_keys(self, changes: Iterable[tuple[Row, Row | None]]) -> "dict[bytes, RemovedKey]":
         """Return the keys that rows of the parent lose.  changes: (old, new), with None for a deleted row."""
         return {
             key: RemovedKey(old, new)
             for old, new in changes
             if (key := self.key_in_parent(old)) is not None
-            and (new is None or key != self.key_in_parent(new) or self._is_respelled(old, new))
+            and (new is None or key != self.key_in_parent(new) or (self._spelled and self._is_respelled(old, new)))
         }
 
     def _is_respelled(self, old: Row, new: Row) -> bool:
-        layouts = rows_of(self.parent).layout.columns if self._spelled else ()
+        layouts = rows_of(self.parent).layout.columns
         return any(encode_datum(layouts[at], old[at]) != encode_datum(layouts[at], new[at]) for at in self._spelled)
-
-    def child_values(self, row: Sequence[Datum]) -> list[Datum]:
-        """Return the values of the foreign key in a row of the child, in the order of the parent's index."""
-        return [row[position] for position in self.child_positions]
-
-    def parent_values(self, row: Sequence[Datum]) -> list[Datum]:
-        """Return the referenced values of a row of the parent, in the order of its index."""
-        return [row[position] for position in self.parent_positions]
 
     def _key(self, values: Sequence[Datum]) -> bytes | None:
         if None in values:
@@ -221,7 +229,7 @@ def _access(child: TableDescriptor, column_ids: Sequence[int]) -> tuple[TableRow
     return best
 
 
-class RemovedKey(NamedTuple):
+class RemovedKey(msgspec.Struct, frozen=True):
     """A referenced key that a row of the parent no longer has.  old, new: versions of the row; new is None if it was deleted."""
 
     old: Row
@@ -272,7 +280,8 @@ class TableReferences:
 
     def __init__(self, table: TableDescriptor, tables: TableLookup) -> None:
         self._rows = rows_of(table)
-        self._parents = [reference_of_key(table, key, tables) for key in table.foreign_keys if table.can_enforce(key)]
+        self.parents = [reference_of_key(table, key, tables) for key in table.foreign_keys if table.can_enforce(key)]
+        """The table's own foreign keys."""
         above = {each.table_id: each for each in (table, *(tables.ancestors(table.table_id) if table.partition_of else ()))}
         children = [tables.table_by_id(table_id) for table_id in table.referenced_by if table_id != table.table_id]
         self._has_unknown_children = None in children
@@ -289,47 +298,30 @@ class TableReferences:
     def within(self, index: IndexDescriptor) -> list[Reference]:
         """Return the table's foreign keys that hold after every statement, and whose columns are all in the key of an index."""
         ids = {part.column_id for part in index.columns}
-        holding = [each for each in self._parents if each.foreign_key.is_valid and not each.foreign_key.is_deferrable]
+        holding = [each for each in self.parents if each.foreign_key.is_valid and not each.foreign_key.is_deferrable]
         return [each for each in holding if each.is_alike and ids.issuperset(each.foreign_key.columns)]
 
-    def note_inserted(self, rows: Sequence[Row], changed: ChangedKeys) -> None:
-        """Note the keys that new rows refer to."""
-        for reference in self._parents:
-            for row in rows:
-                key = reference.key_of_new(row)
-                if key is not None:
-                    changed.added.setdefault((reference, key), row)
+    def may_lose_keys(self, positions: Collection[int]) -> bool:
+        """Tell whether a change of the columns at some positions may remove keys that rows refer to."""
+        return self._has_unknown_children or any(at in positions for each in self._children for at in each.parent_positions)
 
-    def note_updated(self, changes: Sequence[tuple[Row, Row]], changed: ChangedKeys) -> None:
-        """Note the keys that changed rows newly refer to, and those that they no longer have."""
-        for reference in self._parents:
-            for old, new in _changing(changes, reference.child_positions):
-                key = reference.key_of_new(new)
-                if key is not None and key != reference.key_in_child(old):
-                    changed.added.setdefault((reference, key), new)
+    def note_removed(self, olds: Sequence[Row], news: Sequence[Row] | None, changed: ChangedKeys, *, is_move: bool = False) -> None:
+        """Note the keys that rows no longer have.  news: None if they are deleted.
+
+        is_move: they leave this partition for another.  To a foreign key to the partition itself, they are deleted.
+        """
         changed.has_unknown_children |= self._has_unknown_children
         for reference in self._children:
-            if keys := reference.removed_keys(_changing(changes, reference.parent_positions)):
+            is_deleted = news is None or (is_move and reference.tree is None)
+            keys = reference.removed_keys(zip(olds, repeat(None) if news is None or is_deleted else news))
+            if keys or news is None or is_move:
                 changed.removed.setdefault(reference, {}).update(keys)
-
-    def note_deleted(self, rows: Sequence[Row], changed: ChangedKeys) -> None:
-        """Note the keys that deleted rows had."""
-        changed.has_unknown_children |= self._has_unknown_children
-        for reference in self._children:
-            changed.removed.setdefault(reference, {}).update(reference.removed_keys([(row, None) for row in rows]))
-
-    def note_moved(self, changes: Sequence[tuple[Row, Row]], changed: ChangedKeys) -> None:
-        """Note the keys of rows that leave this partition for another.  To a foreign key to the partition itself, they are deleted."""
-        changed.has_unknown_children |= self._has_unknown_children
-        for reference in self._children:
-            pairs = [(old, None if reference.tree is None else new) for old, new in changes]
-            changed.removed.setdefault(reference, {}).update(reference.removed_keys(pairs))
 
     async def note_columns(
         self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None, positions: Collection[int], changed: ChangedKeys
     ) -> None:
-        """Do the same as the other notes for Arrow rows.  positions: of the columns that may differ between old and new rows."""
-        for reference in self._parents:
+        """Note the keys that Arrow rows newly refer to, and those that they lose.  positions: of the columns that may differ."""
+        for reference in self.parents:
             if news is not None and (olds is None or not set(positions).isdisjoint(reference.child_positions)):
                 rows = only_columns(news, {*reference.child_positions, *self._rows.key_positions})
                 await self._note_added(
@@ -367,17 +359,6 @@ async def note_added(reference: Reference, rows: pa.RecordBatch, added: dict[tup
             if (key := reference.key_of_new(row)) is not None:
                 added.setdefault((reference, key), row)
         await pause(part)
-
-
-def _changing(changes: Sequence[tuple[Row, Row]], positions: Sequence[int]) -> list[tuple[Row, Row]]:
-    """Leave out the changes that keep the very objects at some positions, which saves encoding their keys."""
-    found = []
-    for old, new in changes:
-        for position in positions:
-            if old[position] is not new[position] or new[position] is None:  # MATCH FULL checks each row with a NULL
-                found.append((old, new))
-                break
-    return found
 
 
 def reference_of_key(table: TableDescriptor, key: ForeignKeyDescriptor, tables: TableLookup) -> Reference:

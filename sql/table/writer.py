@@ -1,8 +1,8 @@
 """Writes the rows of a table: each row, and its entry in every index, from the old and the new row.
 
-    insert(new) │ update(old ▸ new) │ delete(old)  ─▶  for each index:  old key removed, new key and value added  ─▶  transaction's buffer
+    old and new rows ─▶ generated code of each index ─▶ `KeyChanges` ─▶ `TableWriter.store`: lock ▸ check unique keys ▸ the buffer
 
-A statement checks unique indexes at its end, over all its rows: `UPDATE t SET id = id + 1` works.  Outside a transaction block, the commit
+A statement checks unique indexes over all its rows: `UPDATE t SET id = id + 1` works.  Outside a transaction block, the commit
 checks that new keys are new.  Within one, the keys are read first, because the block goes on after the statement.  Below
 SERIALIZABLE, these keys and removed ones are also locked, so that a second writer of a key waits for the outcome of the first.  Keys that
 cannot exist are left to the commit in a block too: a hidden row id, and a key that refers to a parent which the transaction has created.
@@ -10,38 +10,42 @@ cannot exist are left to the commit in a block too: a hidden row id, and a key t
 Invariants:
 - After every commit, each index that is at least WRITE_ONLY has exactly the entries of each row that was written since it became so, and
   none for a deleted row or an old value.
-- Two rows of one call with the same unique key raise 23505.
+- Two rows that claim the same unique key raise 23505.
+- If unique keys may change, the order of the rows does not matter: a key that one row frees and another takes is written, not deleted.
 
 Not here: the other steps of a write (`dsdb.sql.execute.writes`), and writes of Arrow columns (`bulk_changes` there).
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from itertools import chain
 from typing import Protocol, TypeAlias
 
+import msgspec
 import pyarrow as pa
 import trio
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.ports.transactions import LockStrength, Transaction
-from dsdb.sql.resources.slices import pause, slice_rows, slices
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.index_table import index_table
-from dsdb.sql.table.references import ChangedKeys, TableReferences
+from dsdb.sql.table.references import ChangedKeys, Reference, TableReferences
 from dsdb.sql.table.skipped_rows import check_not_missed
-from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
+from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.table.violations import unique_violation
-from dsdb.storage.datum import Datum
+from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.keys import Span
+from dsdb.storage.python_source import Source
 
 RowFunction: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 """A compiled expression: (row, parameters) → datum."""
 
 CHECKED_KEYS_MAX = 4_096
 """Keys that are read together before rows are written."""
-COMPARED_ROWS_MAX = 256
-"""An update of more rows does not look for the columns that keep their values."""
-_PLAIN_TYPES = frozenset({int, str, bytes, bool, type(None)})
+_PLAIN_KINDS = frozenset(Kind) - {Kind.FLOAT, Kind.DECIMAL, Kind.ARRAY, Kind.ROW}
+"""Kinds whose equal values are stored alike, unlike 1.0 and 1.00, or 0.0 and -0.0."""
 
 
 class WritingStatement(Protocol):
@@ -70,8 +74,22 @@ class WritingStatement(Protocol):
         """Store the buffered writes as intents."""
 
 
-_Entry: TypeAlias = tuple[TableRows, Row]
-"""A unique index to which a statement adds a key, and its row there."""
+class KeyChanges(msgspec.Struct, eq=False):
+    """The writes for some rows, which the transaction does not have yet."""
+
+    writes: dict[bytes, bytes | None] = {}
+    """The new value of each key; None deletes it."""
+    size_bytes: int = 0
+    """Of the new rows among them."""
+    claimed: "dict[bytes, tuple[IndexEntries, Row, Row | None]]" = {}
+    """The new unique keys, each with its index, its entry, and its row if that is inserted."""
+    freed: dict[bytes, tuple[bytes, ...]] = {}
+    """The old unique keys, each with the keys to lock for it below SERIALIZABLE: foreign keys share them, and inserts wait for them."""
+    referred: dict[tuple[Reference, bytes], Row] = {}
+    """For `ChangedKeys.added`."""
+    updated: list[Row] = []
+    deleted: list[Row] = []
+    """The old rows."""
 
 
 class IndexEntries:
@@ -79,10 +97,13 @@ class IndexEntries:
 
     expressions: compiled, in the order of the descriptor's; predicate: compiled WHERE of a partial index; operands: positions of the
     columns that these read.
+
+    The methods `emit_…` write the statements that put a row's entries into `pending`, a `KeyChanges`.  These read the variables `old` and
+    `row`, which have the old and the new row.
     """
 
     extra_width = 0
-    """About how many more values than of one entry are written for a row, for `slices`."""
+    """About how many more values than of one entry are written for a row."""
 
     def __init__(
         self,
@@ -139,15 +160,80 @@ class IndexEntries:
         entry = self.row(row)
         return () if entry is None else (entry,)
 
-    def replace(self, old: Row, new: Row, txn: Transaction) -> None:
-        """Replace the entries of a row in an index whose keys are distinct, because they contain the row's own."""
-        old_entry, entry = self.row(old), self.row(new) if self.is_kept else None
-        old_key = None if old_entry is None else self.rows.key(old_entry)
-        key = None if entry is None else self.rows.key(entry)
-        if old_key is not None and old_key != key:
-            txn.delete(old_key)
-        if key is not None and entry is not None:
-            txn.put(key, self.rows.value(entry))
+    def emit_insert(self, source: Source) -> None:
+        """Add the entries of a new row."""
+        if self.is_kept:
+            with self._each_entry(source, "row"):
+                self._emit_addition(source, inserted="row")
+
+    def emit_delete(self, source: Source) -> None:
+        """Remove the entries of a deleted row, which is locked already."""
+        with self._each_entry(source, "old"):
+            self._emit_removal(source, "()" if self.is_primary else "(old_key,)", moves_keys=True)
+
+    def emit_update(self, source: Source, assigned: Collection[int], changeable: Collection[int], *, moves_keys: bool) -> None:
+        """Replace the entries of a row, if they change.  ORMs assign all columns, mostly their old values.
+
+        changeable: positions of the assigned columns, and of those that triggers may change; moves_keys: whether these decide unique keys.
+        """
+        if moving := self.moved_by(changeable):
+            # The row may still lack its entry in an unfinished index.
+            is_due = self.index.state is not IndexState.PUBLIC and self.moved_by(assigned)
+            with source.block(f"if {'True' if is_due else ' or '.join([self._differs(source, at) for at in moving])}"):
+                self._emit_replacement(source, moves_keys=moves_keys)
+        if self.is_primary:
+            with source.block("else") if moving else nullcontext():
+                source.line(
+                    f"pending.writes[{source.bind(self.rows.key, 'key')}(old)] = value = {source.bind(self.rows.value, 'value')}(row)"
+                )
+
+    def _differs(self, source: Source, position: int) -> str:
+        at = source.bind(position, "at")
+        if self._table_rows.layout.columns[position].kind in _PLAIN_KINDS:
+            return f"old[{at}] != row[{at}]"
+        return f"(old[{at}] is not row[{at}] and (old[{at}] != row[{at}] or repr(old[{at}]) != repr(row[{at}])))"
+
+    def _emit_replacement(self, source: Source, *, moves_keys: bool) -> None:
+        if self.is_unique:
+            source.line("old_key = None")
+        with self._each_entry(source, "old"):
+            self._emit_removal(source, f"old_key, {source.bind(self._table_rows.key, 'key')}(old)", moves_keys=moves_keys)
+        if self.is_kept:
+            with self._each_entry(source, "row"):
+                self._emit_addition(source)
+                if self.is_unique:
+                    source.line("if key == old_key: pending.freed[key] = ()")
+
+    def _each_entry(self, source: Source, row: str) -> AbstractContextManager[None]:
+        """Begin the statements for each `entry` of a row."""
+        source.line(f"entry = {row}" if self.is_primary else f"entry = {source.bind(self._picked or self.row, 'entry_of')}({row})")
+        return nullcontext() if self._predicate is None else source.block("if entry is not None")
+
+    def _if_checked(self, source: Source) -> AbstractContextManager[None]:
+        """Begin the statements for an entry whose key no other row may have."""
+        is_always = not self.rows.table.primary.null_suffix
+        return nullcontext() if is_always else source.block(f"if {source.bind(self.rows.is_checked, 'is_checked')}(entry)")
+
+    def _emit_removal(self, source: Source, locked: str, *, moves_keys: bool) -> None:
+        source.line(f"old_key = {source.bind(self.rows.key, 'key')}(entry)")
+        # If keys move, an earlier row may have taken this one.  If not, an earlier run of a batch may have given it to this very row.
+        source.line("pending.writes.setdefault(old_key, None)" if moves_keys else "pending.writes[old_key] = None")
+        if self.is_unique:
+            with self._if_checked(source):
+                source.line(f"pending.freed[old_key] = {locked}")
+
+    def _emit_addition(self, source: Source, inserted: str = "None") -> None:
+        source.line(f"key = {source.bind(self.rows.key, 'key')}(entry)")
+        if self.is_unique:
+            with self._if_checked(source):
+                index = source.bind(self, "index")
+                source.line(f"if key in pending.claimed: raise {index}.duplicate(entry)")
+                source.line(f"pending.claimed[key] = {index}, entry, {inserted}")
+        source.line(f"pending.writes[key] = value = {source.bind(self.rows.value, 'value')}(entry)")
+
+    def duplicate(self, entry: Row) -> Exception:
+        """Return the error for an entry whose key another row has."""
+        return unique_violation(self.rows, [entry[position] for position in self.rows.key_positions])
 
     def spans_of_equals(self, rows: Sequence[Row]) -> list[Span]:
         """Return the spans in which a deferrable index has the entries of some rows of the table, with their duplicates."""
@@ -204,244 +290,82 @@ class TableWriter:
         self.rows = rows_of(table)
         self.primary = IndexEntries(table, table.primary)
         self.secondary = tuple(secondary)
-        self._kept = (self.primary, *[index for index in self.secondary if index.is_kept])
-        """The indexes that get entries for new rows."""
-        self._unique = [index for index in self._kept if index.is_unique]
         self.references = references
-        self._references_in = {index: () if references is None else references.within(index.index) for index in self._kept}
-        """The foreign keys that are a part of each index's key."""
-        self._has_row_id = any(column.hidden and column.identity is not None for column in self.rows.key_columns())
-        self._width = len(table.columns) * (1 + len(self.secondary)) + sum(index.extra_width for index in self.secondary)
-        self._slice_rows = slice_rows(self._width)
-        unique = [index for index in self.secondary if index.index.unique]
-        self._unique_positions = frozenset(self.rows.key_positions).union(*[index.inputs for index in unique])
-        """Positions of the columns that decide unique keys."""
-        self._indexed_positions = self._unique_positions.union(*[index.inputs for index in self.secondary])
-        """Positions of the columns that decide the entries of any index."""
-        self._is_public = all(index.index.state is IndexState.PUBLIC for index in self.secondary)
-        """Whether all rows have their entries."""
-        self._hides_values = any(index.rows.hides_values for index in self._unique)
+        unique = [index for index in (self.primary, *self.secondary) if index.is_unique]
+        self._hides_values = any(index.rows.hides_values for index in unique)
         """Whether new unique keys are read first, because a commit that finds a duplicate knows only its key."""
+        self._parents_in = {index: () if references is None or self._hides_values else references.within(index.index) for index in unique}
+        """The foreign keys that are a part of each unique index's key."""
+        self._has_row_id = any(column.hidden and column.identity is not None for column in self.rows.key_columns())
+        self._unique_positions = frozenset(self.rows.key_positions).union(*[index.inputs for index in secondary if index.index.unique])
+        """Positions of the columns that decide unique keys."""
 
-    # ---- Insert ----
+    def moves_keys(self, positions: Collection[int]) -> bool:
+        """Tell whether a change of the columns at some positions can change unique keys, so that all rows must be stored together."""
+        return not self._unique_positions.isdisjoint(positions)
 
-    async def insert(
-        self,
-        rows: Sequence[Row],
-        statement: WritingStatement,
-        seen: set[bytes],
-        *,
-        reads_first: bool = False,
-        known: Collection[IndexEntries] = (),
+    async def store(
+        self, changes: KeyChanges, statement: WritingStatement, seen: set[bytes] | None, known: Collection[IndexEntries] = ()
     ) -> None:
-        """Insert rows.  seen: unique keys that earlier calls of the statement have added.  Raises UniqueViolationError.
+        """Check changes against the rows that remain, and write them.  Raises UniqueViolationError.
 
-        reads_first: read the keys as in a block, so that a concurrent insert of one is a conflict, and no duplicate.  known: indexes that
-        the statement has read already, without finding the keys.
+        seen: the unique keys that the statement has inserted without reading them.  None: read such keys as in a block, so that a
+        concurrent insert of one is a conflict, and no duplicate.  known: indexes in which it has found the inserted keys absent.
         """
         txn = statement.txn
-        reads_first = reads_first or statement.is_in_block or self._hides_values
-        unread = await self._check_absent(rows, statement, seen, known) if reads_first else ()
-        encode_key, encode_value = self.rows.key, self.rows.value
-        secondary = self._kept[1:]
-        for number, row in enumerate(rows):
-            if number and not number % self._slice_rows:
-                await trio.lowlevel.checkpoint()
-            key = encode_key(row)
-            if reads_first:
-                (txn.insert if key in unread else txn.put)(key, encode_value(row))
-            elif key in seen:
-                raise _duplicate(self.rows, row)
-            else:
-                seen.add(key)
-                txn.insert(key, encode_value(row))
-            for index in secondary:
-                _insert_entries(index, row, txn, None if reads_first else seen, unread)
+        if changes.freed and (locked := set(chain.from_iterable(changes.freed.values()))) and statement.is_weak:
+            keys = sorted(locked)
+            for begin in range(0, len(keys), CHECKED_KEYS_MAX):
+                await statement.get_unique(keys[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
+        # All keys are read before any is written, because a read would also find these writes.
+        unread = await self._check_claims(changes, statement, seen, known) if changes.claimed else ()
+        writes = iter(changes.writes.items())
+        while txn.write(writes, unread):
             if txn.is_full:
                 await statement.flush()
+            await trio.lowlevel.checkpoint()
+        if txn.is_full:
+            await statement.flush()
+        if changes.referred:
+            added = statement.changed_keys.added
+            for referred, row in changes.referred.items():
+                added.setdefault(referred, row)
 
-    async def _check_absent(
-        self, rows: Sequence[Row], statement: WritingStatement, seen: set[bytes], known: Collection[IndexEntries]
+    async def _check_claims(
+        self, changes: KeyChanges, statement: WritingStatement, seen: set[bytes] | None, known: Collection[IndexEntries]
     ) -> Collection[bytes]:
-        """Read the unique keys of new rows before any of them is written, because a read would also find flushed rows of this statement.
-
-        Return the keys that need no read.
-        """
-        added: dict[bytes, _Entry] = {}
-        new, txn = set(), statement.txn
-        indexes = [index for index in self._unique if index not in known] if known else self._unique
-        for number, row in enumerate(rows):
-            if number and not number % self._slice_rows:
+        """Check that the claimed keys are free.  Return those that the commit must check.  The reads of the others are recorded."""
+        txn, unread, read = statement.txn, set[bytes](), list[bytes]()
+        seen = None if statement.is_in_block or self._hides_values else seen
+        for number, (key, (index, entry, inserted)) in enumerate(changes.claimed.items(), 1):
+            if not number % SLICE_ROWS_MAX:
                 await trio.lowlevel.checkpoint()
-            for index in indexes:
-                entry = index.row(row)
-                if entry is not None and index.rows.is_checked(entry):
-                    key = _add(added, index, entry, seen)
-                    if key not in txn.buffered_writes and self._is_new(index, row, txn):
-                        new.add(key)
-        if len(new) < len(added):
-            await _check_free({key: entry for key, entry in added.items() if key not in new} if new else added, statement)
-        seen.update(added)
-        return new
+            if key in changes.freed or (inserted is not None and index in known):
+                continue
+            if inserted is not None and seen is not None:
+                if key in seen:
+                    raise index.duplicate(entry)
+                seen.add(key)
+                unread.add(key)
+            elif inserted is not None and self._is_new(index, inserted, txn) and key not in txn.buffered_writes:
+                unread.add(key)
+            else:
+                read.append(key)
+        for begin in range(0, len(read), CHECKED_KEYS_MAX):
+            some = read[begin : begin + CHECKED_KEYS_MAX]
+            for key, stored in zip(some, await statement.get_unique(some)):
+                if stored is not None:
+                    await check_not_missed([key], txn)
+                    index, entry, _ = changes.claimed[key]
+                    raise index.duplicate(entry)
+        return unread
 
     def _is_new(self, index: IndexEntries, row: Row, txn: Transaction) -> bool:
         """Tell whether no stored row can have a row's key in a unique index, unless foreign keys were switched off."""
         if index.is_primary and self._has_row_id:
             return not txn.has_flushed
-        for reference in () if self._hides_values else self._references_in[index]:
-            if (parent := reference.key_in_child(row)) is not None and txn.has_created(parent):
+        for reference in self._parents_in[index]:
+            parent = reference.key_in_child(row)
+            if parent is not None and txn.has_created(parent):
                 return True
         return False
-
-    # ---- Update ----
-
-    def moves_keys(self, positions: Collection[int]) -> bool:
-        """Tell whether a change of the columns at some positions can change unique keys, so that all rows must be updated in one call."""
-        return not self._unique_positions.isdisjoint(positions)
-
-    async def update(self, changes: Sequence[tuple[Row, Row]], positions: Collection[int], statement: WritingStatement) -> None:
-        """Replace rows, each given as (old, new).  positions: of the columns that may differ.  Raises UniqueViolationError."""
-        txn = statement.txn
-        moving: Sequence[IndexEntries] = ()
-        moves_keys = self.moves_keys(positions)
-        if self.secondary or moves_keys:
-            if self._is_public:
-                # ORMs assign all columns, mostly their old values.  Then fewer indexes are written, and no unique key is checked.
-                positions = [at for at in positions if at in self._indexed_positions and not _are_kept(changes, at)]
-            moving, moves_keys = self._indexes_of(positions), self.moves_keys(positions)
-        if not moves_keys:
-            for part in slices(changes, self._width):
-                for old, new in part:
-                    txn.put(self.rows.key(old), self.rows.value(new))
-                    for index in moving:
-                        index.replace(old, new, txn)
-                    if txn.is_full:
-                        await statement.flush()
-                await pause(part)
-            return
-        await self._update_keys(changes, [self.primary, *moving], statement)
-
-    def _indexes_of(self, positions: Collection[int]) -> list[IndexEntries]:
-        """Return the secondary indexes whose entries can change with the columns at some positions."""
-        return [index for index in self.secondary if not index.inputs.isdisjoint(positions)]
-
-    async def _update_keys(self, changes: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEntries], statement: WritingStatement) -> None:
-        """Update rows whose unique keys may change: check all new keys against the rows that remain, remove old keys, then add new ones."""
-        txn = statement.txn
-        removed: dict[bytes, None] = {}
-        checked: dict[bytes, _Entry] = {}
-        added: list[tuple[bytes, bytes]] = []
-        for part in slices(changes, self._width):
-            for old, new in part:
-                for index in indexes:
-                    for entry in index.entries(old):
-                        removed[index.rows.key(entry)] = None
-                    for entry in index.entries(new) if index.is_kept else ():
-                        is_checked = index.is_unique and index.rows.is_checked(entry)
-                        added.append((_add(checked, index, entry, ()) if is_checked else index.rows.key(entry), index.rows.value(entry)))
-            await pause(part)
-        if statement.is_weak:
-            await self._lock_removed(changes, statement)
-        await _check_free({key: entry for key, entry in checked.items() if key not in removed}, statement)
-        for key, _ in added:
-            removed.pop(key, None)
-        for keys in slices(list(removed), 1):
-            for key in keys:
-                txn.delete(key)
-                if txn.is_full:
-                    await statement.flush()
-            await pause(keys)
-        for some in slices(added, self._width):
-            for key, value in some:
-                txn.put(key, value)
-                if txn.is_full:
-                    await statement.flush()
-            await pause(some)
-
-    async def _lock_removed(self, changes: Sequence[tuple[Row, Row | None]], statement: WritingStatement) -> None:
-        """Lock the unique keys that rows lose, against all others: foreign keys have KEY SHARE on them, and inserts wait for them.
-
-        changes: (old, new), with None for a deleted row, which is locked so already.
-        """
-        indexes, keys = self._unique, list[bytes]()
-        for part in slices(changes, self._width):
-            for old, new in part:
-                lost = _unique_keys(old, indexes[1:]) if new is None else _unique_keys(old, indexes) - _unique_keys(new, indexes)
-                keys += lost | {self.rows.key(old)} if lost and new is not None else lost
-            await pause(part)
-        keys.sort()
-        for begin in range(0, len(keys), CHECKED_KEYS_MAX):
-            await statement.get_unique(keys[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
-
-    # ---- Delete ----
-
-    async def delete(self, rows: Sequence[Row], statement: WritingStatement) -> None:
-        """Delete rows."""
-        if self.secondary and statement.is_weak:
-            await self._lock_removed([(row, None) for row in rows], statement)
-        txn = statement.txn
-        for part in slices(rows, self._width):
-            for row in part:
-                txn.delete(self.rows.key(row))
-                for index in self.secondary:
-                    for entry in index.entries(row):
-                        txn.delete(index.rows.key(entry))
-                if txn.is_full:
-                    await statement.flush()
-            await pause(part)
-
-
-def _unique_keys(row: Row, indexes: Sequence[IndexEntries]) -> set[bytes]:
-    """Return the keys of a row in some unique indexes that no other row may have."""
-    return {index.rows.key(entry) for index in indexes if (entry := index.row(row)) is not None and index.rows.is_checked(entry)}
-
-
-def _are_kept(changes: Sequence[tuple[Row, Row]], position: int) -> bool:
-    """Tell whether few changes all leave a column as it is stored.  Equality is not enough for 1.0 and 1.00, or for 0.0 and -0.0."""
-    if len(changes) > COMPARED_ROWS_MAX:
-        return False
-    for old, new in changes:
-        one, other = old[position], new[position]
-        if one != other or (type(one) not in _PLAIN_TYPES and repr(one) != repr(other)):
-            return False
-    return True
-
-
-def _insert_entries(index: IndexEntries, row: Row, txn: Transaction, seen: set[bytes] | None, unread: Collection[bytes]) -> None:
-    """Add the entries of a new row to an index.  seen: unique keys of the statement; None if all but `unread` were checked.
-
-    Raises UniqueViolationError.
-    """
-    rows = index.rows
-    for entry in index.entries(row):
-        key = rows.key(entry)
-        if seen is None or not index.is_unique or not rows.is_checked(entry):
-            (txn.insert if key in unread else txn.put)(key, rows.value(entry))
-        elif key in seen:
-            raise _duplicate(rows, entry)
-        else:
-            seen.add(key)
-            txn.insert(key, rows.value(entry))
-
-
-def _add(added: dict[bytes, _Entry], index: IndexEntries, entry: Row, seen: Collection[bytes]) -> bytes:
-    key = index.rows.key(entry)
-    if key in added or key in seen:
-        raise _duplicate(index.rows, entry)
-    added[key] = index.rows, entry
-    return key
-
-
-async def _check_free(added: dict[bytes, _Entry], statement: WritingStatement) -> None:
-    """Read unique keys, and raise UniqueViolationError if one exists.  The reads are recorded: a concurrent insert of one is a conflict."""
-    keys = list(added)
-    for begin in range(0, len(keys), CHECKED_KEYS_MAX):
-        some = keys[begin : begin + CHECKED_KEYS_MAX]
-        for key, stored in zip(some, await statement.get_unique(some)):
-            if stored is not None:
-                await check_not_missed([key], statement.txn)
-                raise _duplicate(*added[key])
-
-
-def _duplicate(rows: TableRows, entry: Row) -> Exception:
-    return unique_violation(rows, [entry[position] for position in rows.key_positions])

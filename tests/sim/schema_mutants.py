@@ -20,7 +20,6 @@ from dsdb.sql.ddl.tables.online import online_change
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.session.context import catalog_moves
 from dsdb.sql.table import table_rows, writer
-from dsdb.sql.table.writer import TableWriter
 from tests.sim.node_mutants import Mutant
 from tests.sim.schema_clients import STRICT_BLOCKS, STRICT_UNIQUE
 
@@ -89,27 +88,18 @@ def older_rows_have_no_initial_value(patch: pytest.MonkeyPatch) -> None:
 
 def entries_of_deleted_rows_stay(patch: pytest.MonkeyPatch) -> None:
     """DELETE removes the row, but not its entries."""
-    delete = TableWriter.delete
-
-    async def only_rows(self: TableWriter, rows: Any, statement: Any) -> None:
-        secondary, self.secondary = self.secondary, ()
-        try:
-            await delete(self, rows, statement)
-        finally:
-            self.secondary = secondary
-
-    patch.setattr(TableWriter, "delete", only_rows)
+    emit = writer.IndexEntries.emit_delete
+    patch.setattr(writer.IndexEntries, "emit_delete", lambda index, source: index.is_primary and emit(index, source))
 
 
 def old_entries_of_changed_rows_stay(patch: pytest.MonkeyPatch) -> None:
     """UPDATE adds the new entry, and leaves the old one."""
+    replace = writer.IndexEntries._emit_replacement
 
-    def add(index: Any, old: Any, new: Any, txn: Any) -> None:
-        entry = index.row(new) if index.is_kept else None
-        if entry is not None:
-            txn.put(index.rows.key(entry), index.rows.value(entry))
+    def add(index: Any, source: Any, *, moves_keys: bool) -> None:
+        replace(index, source, moves_keys=moves_keys) if moves_keys else index.emit_insert(source)
 
-    patch.setattr(writer.IndexEntries, "replace", add)
+    patch.setattr(writer.IndexEntries, "_emit_replacement", add)
 
 
 # ---- Versions and transactions ----

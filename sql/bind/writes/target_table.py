@@ -3,7 +3,7 @@
     engine names   c1, c2, …   columns of the row, at positions 0 … n−1 in the input of compiled functions
 
 Invariants:
-- A row that has passed `RowConstraints.checked` satisfies its domains, NOT NULL and CHECK.
+- A row that has passed the code of `RowConstraints.emit` satisfies its domains, NOT NULL and CHECK.
 - Stored expressions are bound when the statement is planned, so an invalid one fails before any row is written.
 """
 
@@ -48,6 +48,7 @@ from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
+from dsdb.storage.python_source import Source
 
 SHOWN_CHARS_MAX = 64
 """Characters of each value of a failing row in errors."""
@@ -244,26 +245,25 @@ class RowConstraints:
         """Return the positions of columns that a statement sets, with those of the generated columns."""
         return frozenset([*positions, *self.generators])
 
-    def checked(self, row: Row, parameters: Sequence[Datum]) -> Row:
-        """Check a row, and return it.  Raises NotNullViolationError, CheckViolationError."""
-        for test in self._domains:
-            test(row, parameters)
-        for position in self.required:
-            if row[position] is None:
-                column = self._table.columns[position]
-                error: SqlError = NotNullViolationError(
-                    f'null value in column "{column.name}" of relation "{self._table.name}" violates not-null constraint',
-                    detail=self.spelled(row),
-                )
-                raise concerning(error, self._table, column=column.name)
-        for name, holds in self._checks:
-            if holds(row, parameters) is False:
-                error = CheckViolationError(
-                    f'new row for relation "{self._table.name}" violates check constraint "{name}"',
-                    detail=self.spelled(row),
-                )
-                raise concerning(error, self._table, constraint=name)
-        return row
+    def emit(self, source: Source) -> None:
+        """Write the statements that check the variable `row`, with `parameters`.  They raise NotNullViolationError, CheckViolationError."""
+        if self._domains:
+            source.line(f"for test in {source.bind(self._domains, 'domains')}: test(row, parameters)")
+        if self.required:
+            nulls = " or ".join([f"row[{source.bind(at, 'at')}] is None" for at in self.required])
+            source.line(f"if {nulls}: raise {source.bind(self._null_error, 'null_error')}(row)")
+        if self._checks:
+            with source.block(f"for name, holds in {source.bind(self._checks, 'checks')}"):
+                source.line(f"if holds(row, parameters) is False: raise {source.bind(self._check_error, 'check_error')}(name, row)")
+
+    def _null_error(self, row: Row) -> SqlError:
+        name = self._table.columns[next(at for at in self.required if row[at] is None)].name
+        message = f'null value in column "{name}" of relation "{self._table.name}" violates not-null constraint'
+        return concerning(NotNullViolationError(message, detail=self.spelled(row)), self._table, column=name)
+
+    def _check_error(self, name: str, row: Row) -> SqlError:
+        message = f'new row for relation "{self._table.name}" violates check constraint "{name}"'
+        return concerning(CheckViolationError(message, detail=self.spelled(row)), self._table, constraint=name)
 
     def spelled(self, row: Sequence[Datum]) -> str | None:
         """Return the detail of an error about a row, as far as the user may read it."""

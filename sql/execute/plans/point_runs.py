@@ -3,7 +3,7 @@
     keys of all runs ─▶ lock and read them with one request ─▶ slice by slice: evaluate run by run ▸ write ▸ check foreign keys
 
 The result is that of single runs, because a run depends only on the rows that it names, and finds them as the earlier runs have left them.
-So each step must be a function of one row and its run's parameters, or must be able to join runs (`WriteStep.joins_runs`).
+So each step must be able to join runs (`WriteStep.joins_runs`).
 
 Invariants:
 - A slice in which anything fails is undone, and no later one runs.  The caller finds the failing run by running them one by one.
@@ -42,9 +42,7 @@ class PointRuns:
 
     def __init__(self, change: KeyedChange) -> None:
         before, self._store = change.steps.cut(Phase.STORE)
-        self._functions = [step.compute for step in before.steps if step.compute is not None]
-        are_joined = len(self._functions) == len(before.steps) and all(step.joins_runs for step in self._store.steps)
-        self.is_possible = are_joined and change.triggers is None
+        self._compute = before.row_function()
         self._change = change
         self._target = change.write.target
 
@@ -117,10 +115,8 @@ class PointRuns:
             for key in keys:
                 old = changed[key] if key in changed else None if (value := stored[key]) is None else decode(value)
                 if old is not None and (not filters or all(holds(old, parameters) is True for holds in filters)):
-                    olds.append(new := old)
-                    for compute in self._functions:
-                        new = compute(new, parameters)
-                    news.append(new)
+                    olds.append(old)
+                    news.append(new := self._compute(old, parameters))
                     changed[key] = None if deletes else new
             count += 1
             if now() > until:

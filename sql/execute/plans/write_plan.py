@@ -36,7 +36,9 @@ class WritePlan(QueryPlan):
     @cached_property
     def point_runs(self) -> PointRuns | None:
         """Runs the statement for a batch of parameter lists, if it allows that."""
-        return runs if isinstance(self.keyed, KeyedChange) and (runs := PointRuns(self.keyed)).is_possible else None
+        change = self.keyed
+        is_possible = isinstance(change, KeyedChange) and change.triggers is None and all(step.joins_runs for step in change.steps.steps)
+        return PointRuns(change) if is_possible and isinstance(change, KeyedChange) else None
 
     async def run(self, execution: Execution) -> Result:
         """Perform all writes."""

@@ -20,11 +20,14 @@ Invariants:
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
+from functools import partial
+from itertools import chain
+from weakref import WeakKeyDictionary
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_key_action
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_rows import read_version
@@ -35,6 +38,7 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
+from dsdb.sql.execute.writes.late_writes import LateWrites
 from dsdb.sql.execute.writes.many_references import RemovedJoin, is_worth_a_join, single_keys
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.writes.steps import CompiledWrite
@@ -43,7 +47,7 @@ from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import DeadlineExceededError, LockStrength, SpanScan, StatementRetryError, Transaction
-from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
@@ -51,21 +55,24 @@ from dsdb.sql.session.state.trigger_queue import Constraint, StatementQueue
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added, reference_of_key
 from dsdb.sql.table.skipped_rows import check_not_missed
-from dsdb.sql.table.table_rows import Row, TableRows, rows_of
+from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
 
-SPANS_SCANNED_MAX = 8
-"""Up to this many spans are read by the transaction itself, and more by a stage."""
+SPANS_SCANNED_MAX = 128
+"""Up to this many spans are read by the transaction itself.  More, and those with many rows, are read by a stage."""
 CHILDREN_LOCKED_MAX = 64
 """A serializable action locks up to this many rows before it changes them."""
 PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 """Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
 KEYS_READ_MAX = 4_096
 """Keys that are read together."""
+
+_actions: "WeakKeyDictionary[Reference, LateWrites[_Action]]" = WeakKeyDictionary()
+"""The compiled actions of all levels of a cascade.  They live as long as the plan that has the foreign key with which it begins."""
 
 
 async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, execution: Execution) -> None:
@@ -78,44 +85,64 @@ async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, exe
     if changed.has_unknown_children:
         await _check_catalog(execution)
     added_rows: list[tuple[Reference, pa.RecordBatch]] = []
-    while changed:
+    first = next(iter(changed.removed), None)
+    while changed.added or changed.removed or changed.added_rows:
         new, lost, changed.added, changed.removed = changed.added, changed.removed, {}, {}
         new_rows, lost_rows, changed.added_rows, changed.removed_rows = changed.added_rows, changed.removed_rows, [], {}
-        _note_locks([*[reference.parent for reference, _ in (*new, *new_rows)], *[reference.child for reference in lost]], execution)
         for reference, rows in new_rows:
+            _note_lock(reference.parent, execution)
             if execution.session.defers(reference.foreign_key):
                 await note_added(reference, rows, new)
             else:
                 added_rows.append((reference, rows))
+        targets: dict[Reference, dict[tuple[Reference, bytes], Row]] = {}
         for (reference, key), row in new.items():
-            (deferred.added if execution.session.defers(reference.foreign_key) else added)[reference, key] = row
+            if reference not in targets:
+                _note_lock(reference.parent, execution)
+                targets[reference] = deferred.added if execution.session.defers(reference.foreign_key) else added
+            targets[reference][reference, key] = row
         for reference, removed in lost.items():
-            if many := lost_rows.get(reference):
-                is_joined = not removed and is_worth_a_join(reference, many, execution)
-                removed |= await single_keys(reference, await _after_join(reference, many, execution) if is_joined else many)
-            for is_deleted, action, keys in _by_action(reference, removed):
-                if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
-                    await _Action(reference, execution, is_deleted=is_deleted).run(keys)
-                if action is ForeignKeyAction.RESTRICT:
-                    await _check_unreferenced(reference, keys, execution)
-                elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
-                    # The default may be the removed key itself.
-                    if execution.session.defers(reference.foreign_key):
-                        deferred.removed.setdefault(reference, {}).update(keys)
-                    else:
-                        await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
+            _note_lock(reference.child, execution)
+            await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first or reference, execution)
     for reference, rows in added_rows:
         await note_added(reference, await _without_parents(reference, rows, execution), added)
-    await _check_present(added, execution)
+    if added:
+        await _check_present(added, execution)
 
 
-def _note_locks(tables: Sequence[TableDescriptor], execution: Execution) -> None:
-    """Note the locks on tables that the checks read.  The statement takes them at its end."""
-    for table in {table.table_id: table for table in tables}.values():
-        execution.session.locks.of_transaction[table_lock(table, LockMode.ROW_SHARE, is_implicit=True)] = None
+async def _enforce_removed(
+    reference: Reference,
+    removed: dict[bytes, RemovedKey],
+    many: Sequence[RemovedRows] | None,
+    deferred: ChangedKeys,
+    first: Reference,
+    execution: Execution,
+) -> None:
+    """Run the actions of a foreign key for keys that its parent has lost, or check that no row refers to them.  first: see `_actions`."""
+    if many:
+        is_joined = not removed and is_worth_a_join(reference, many, execution)
+        removed |= await single_keys(reference, await _after_join(reference, many, first, execution) if is_joined else many)
+    for is_deleted, action, keys in _by_action(reference, removed):
+        if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
+            await _action(reference, first, execution, is_deleted=is_deleted).run(reference, keys, execution)
+        if action is ForeignKeyAction.RESTRICT:
+            await _check_unreferenced(reference, keys, execution)
+        elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
+            # The default may be the removed key itself.
+            if execution.session.defers(reference.foreign_key):
+                deferred.removed.setdefault(reference, {}).update(keys)
+            else:
+                await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
 
 
-async def _after_join(reference: Reference, removed: Sequence[RemovedRows], execution: Execution) -> Sequence[RemovedRows]:
+def _note_lock(table: TableDescriptor, execution: Execution) -> None:
+    """Note the lock on a table that the checks read.  The statement takes it at its end."""
+    execution.session.locks.of_transaction[table_lock(table, LockMode.ROW_SHARE, is_implicit=True)] = None
+
+
+async def _after_join(
+    reference: Reference, removed: Sequence[RemovedRows], first: Reference, execution: Execution
+) -> Sequence[RemovedRows]:
     """Handle as many removed keys as a join can, and return the others."""
     join, txn = RemovedJoin(reference, removed, execution), execution.txn
     if join.action is ForeignKeyAction.NO_ACTION and execution.session.defers(reference.foreign_key):
@@ -123,7 +150,8 @@ async def _after_join(reference: Reference, removed: Sequence[RemovedRows], exec
     if join.action is ForeignKeyAction.SET_DEFAULT:
         return removed  # each key is checked after the action
     if join.action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
-        return () if not execution.is_weak and await _Action(reference, execution, is_deleted=join.is_deleted).run_joined(join) else removed
+        action = _action(reference, first, execution, is_deleted=join.is_deleted)
+        return () if not execution.is_weak and await action.run_joined(join, execution) else removed
     if not execution.is_weak:
         return await join.referenced()
     mark = txn.savepoint()
@@ -288,49 +316,58 @@ def _values(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> dict[byte
 # ---- Actions ----
 
 
+def _action(reference: Reference, first: Reference, execution: Execution, *, is_deleted: bool) -> "_Action":
+    """Return the action of a foreign key for deleted rows of the parent, or else for updated ones.  Raises SqlErrors."""
+    known = _actions.get(first) or _actions.setdefault(first, LateWrites())
+    # The parameters of an action are those of its statement, whose last ones have the time.
+    key = (reference.child.table_id, reference.foreign_key.name, reference.parent.table_id, is_deleted, len(execution.parameters))
+    return known.get(key, execution, partial(_Action, reference, is_deleted=is_deleted))
+
+
 class _Action:
-    """CASCADE, SET NULL or SET DEFAULT of a foreign key: the source of a write to the child.  is_deleted: of the parent's rows."""
+    """CASCADE, SET NULL or SET DEFAULT of a foreign key, compiled: the source of a write to the child.  It keeps no `Reference`."""
 
-    def __init__(self, reference: Reference, execution: Execution, *, is_deleted: bool) -> None:
-        binder = execution.binder((), len(execution.parameters) - len(STATEMENT_VALUES))
-        write, scalars, given = bind_key_action(
-            WriteTarget(reference.child, binder.database.name), binder, reference, is_deleted=is_deleted
-        )
-        compiled = CompiledWrite(write, scalars, no_query)
-        self._reference, self._execution, self._deletes = reference, execution, write.command == DELETE
-        self._steps = compiled.steps(write.actions[0], given)
-        self._writing = Writing(write.writer, compiled.triggers, begin_run(execution), execution, compiled.positions, reads_first=True)
+    def __init__(self, reference: Reference, binder: StatementBinder, *, is_deleted: bool) -> None:
+        for table in (reference.child, reference.parent):
+            binder.catalog.table_by_id(table.table_id)  # the action depends on both
+        target = WriteTarget(reference.child, binder.database.name)
+        write, scalars, given = bind_key_action(target, binder, reference, is_deleted=is_deleted)
+        self._compiled, self._deletes = CompiledWrite(write, scalars, no_query), write.command == DELETE
+        self._steps = self._compiled.steps(write.actions[0], given)
+        self._lock = table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)
 
-    async def run(self, keys: Mapping[bytes, RemovedKey]) -> None:
+    async def run(self, reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
         """Change the rows that refer to removed keys."""
-        reference, execution = self._reference, self._execution
-        await self._begin()
-        rows = await _referencing(reference, _values(reference, keys), execution, strength=execution.write_strength(deletes=self._deletes))
-        for olds in slices(rows, len(reference.child.columns)):
-            await self._steps.all_rows(olds, olds if self._deletes else [self._with_new_key(old, keys) for old in olds], self._writing)
-        await self._writing.finish()
+        writing = await self._begin(execution)
+        olds = await _referencing(reference, _values(reference, keys), execution, strength=execution.write_strength(deletes=self._deletes))
+        for part in slices(olds, len(reference.child.columns)):
+            await self._steps.all_rows(part, part if self._deletes else [_with_new_key(reference, old, keys) for old in part], writing)
+        await writing.finish()
 
-    async def run_joined(self, join: RemovedJoin) -> bool:
+    async def run_joined(self, join: RemovedJoin, execution: Execution) -> bool:
         """Do the same as `run` on Arrow columns.  Return False, and do nothing, if a step lacks that form."""
         if not self._steps.has_columns:
             return False
-        await self._begin()
-        found, child = await join.children(), self._writing.writer.rows
-        async with self._writing.by_columns(deletes=self._deletes):
+        writing = await self._begin(execution)
+        found, child = await join.children(), writing.writer.rows
+        async with writing.by_columns(deletes=self._deletes):
             for batch in () if found is None else batches_of(found):
-                await self._steps.columns(table_batch(child, batch.columns[: len(child.table.columns)]), batch, self._writing)
-        await self._writing.finish()
+                await self._steps.columns(table_batch(child, batch.columns[: len(child.table.columns)]), batch, writing)
+        await writing.finish()
         return True
 
-    async def _begin(self) -> None:
-        self._execution.session.locks.of_transaction[table_lock(self._reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
-        if self._writing.triggers is not None:
-            await self._writing.triggers.begin(self._execution)
+    async def _begin(self, execution: Execution) -> Writing:
+        compiled = self._compiled
+        execution.session.locks.of_transaction[self._lock] = None
+        if compiled.triggers is not None:
+            await compiled.triggers.begin(execution)
+        return Writing(compiled.write.writer, compiled.triggers, begin_run(execution), execution, compiled.positions, reads_first=True)
 
-    def _with_new_key(self, row: Row, keys: Mapping[bytes, RemovedKey]) -> Row:
-        key = self._reference.key_in_child(row)
-        assert key is not None, "it refers to a key"
-        return row if (parent := keys[key].new) is None else (*row, *self._reference.parent_values(parent))
+
+def _with_new_key(reference: Reference, row: Row, keys: Mapping[bytes, RemovedKey]) -> Row:
+    key = reference.key_in_child(row)
+    assert key is not None, "it refers to a key"
+    return row if (parent := keys[key].new) is None else (*row, *reference.parent_values(parent))
 
 
 # ---- Finding the rows that refer to keys ----
@@ -379,39 +416,42 @@ async def _referencing(
 async def _search(
     reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution, rows_max: int | None, *, is_locking: bool
 ) -> list[Row]:
-    if reference.child_rows is None:
+    table, index = rows_of(reference.child), reference.child_rows
+    stored: list[bytes | None] = []
+    if index is None:
         row_keys = await _scan_table(reference, keys, execution)
     else:
-        spans = [span for values in keys.values() if (span := reference.span(values)) is not None]
-        row_keys = await _scan_index(
-            reference, reference.child_rows, sorted(set(spans)), execution, rows_max if reference.is_exact else None
-        )
-    used = () if reference.child_rows is None else [reference.child_rows.table.primary]
-    ScanCounter(reference.child, used).note(execution, 1, len(row_keys))
-    table = rows_of(reference.child)
+        spans = sorted({span for values in keys.values() if (span := reference.span(values)) is not None})
+        row_keys, stored = await _scan_index(table, index, spans, execution, rows_max if reference.is_exact else None)
+    ScanCounter(reference.child, () if index is None else [index.table.primary]).note(execution, 1, len(row_keys))
+    if is_locking and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
+        stored = await execution.get_for_update(row_keys)
     found: list[Row] = []
     for begin in range(0, len(row_keys), KEYS_READ_MAX):
-        some = row_keys[begin : begin + KEYS_READ_MAX]
-        is_few = is_locking and len(row_keys) <= CHILDREN_LOCKED_MAX
-        stored = await (execution.get_for_update(some) if is_few else execution.txn.get(some))
-        rows = [table.decode(value) for value in stored if value is not None]
+        some = stored[begin : begin + KEYS_READ_MAX] or await execution.txn.get(row_keys[begin : begin + KEYS_READ_MAX])
+        rows = map(table.decode, filter(None, some))
         found += [row for row in rows if reference.key_in_child(row) in keys]
         if rows_max is not None and len(found) >= rows_max:
             return found[:rows_max]
+        if len(some) > SLICE_ROWS_MAX:
+            await pause(some)
     return found
 
 
 async def _scan_index(
-    reference: Reference, index: TableRows, spans: Sequence[Span], execution: Execution, limit: int | None
-) -> list[bytes]:
-    """Return the primary keys of the entries in some spans of an index of the child."""
+    table: TableRows, index: TableRows, spans: Sequence[Span], execution: Execution, limit: int | None
+) -> tuple[list[bytes], list[bytes | None]]:
+    """Return the primary keys of the entries in some spans of an index of a table.  Also return their rows, if the scan has read them."""
     positions = {column.column_id: position for position, column in enumerate(index.table.columns)}
-    key_positions = [positions[part.column_id] for part in reference.child.primary.columns]
-    table = rows_of(reference.child)
+    key_positions = [positions[part.column_id] for part in table.table.primary.columns]
     if len(spans) <= SPANS_SCANNED_MAX:
-        scanned = await execution.txn.scan_many([SpanScan(span, limit) for span in spans])
-        entries = [index.decode(value) for pairs in scanned for _, value in pairs]
-        return [table.key_of([entry[position] for position in key_positions]) for entry in entries]
+        share = limit or KEYS_READ_MAX // max(len(spans), 1)
+        scanned = await execution.txn.scan_many([SpanScan(span, share) for span in spans])
+        if limit or share not in map(len, scanned):
+            pairs = list(chain.from_iterable(scanned))
+            if index.prefix == table.prefix:
+                return [key for key, _ in pairs], [value for _, value in pairs]
+            return list(map(table.key_of, map(picker(key_positions), [index.decode(value) for _, value in pairs]))), []
     columns = [index.table.columns[position] for position in key_positions]
     scan = index.scan(key_positions, [f"c{number}" for number in range(len(columns))], spans=tuple(spans), limit=limit)
     found: list[bytes] = []
@@ -420,7 +460,7 @@ async def _scan_index(
             for part in slices(rows_of_batch(batch, [ResultColumn(column.name, column.type) for column in columns]), len(columns)):
                 found += map(table.key_of, part)
                 await pause(part)
-    return found
+    return found, []
 
 
 async def _scan_table(reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution) -> list[bytes]:

@@ -1,27 +1,23 @@
-"""The writes to the leaves of a partitioned table.  Each is bound and compiled when the first row comes to its leaf, and then kept.
+"""The writes to the leaves of a partitioned table.  Each is bound and compiled when the first row comes to its leaf (`late_writes`).
 
 Invariants:
-- A kept write is the one that the statement's catalogue would give.
 - Each leaf that a run writes has a `Writing` of its own, a *part* of the statement's.
 """
 
-import weakref
 from collections.abc import Callable
-from copy import copy
+from functools import partial
 from typing import Generic, Protocol, TypeVar
 
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault, Write
 from dsdb.sql.bind.writes.leaf_writes import bind_leaf_write, row_id_of
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
-from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.execute.writes.late_writes import LateWrites
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.execute.writes.writing import Writing
@@ -29,9 +25,6 @@ from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import Row, picker
-
-LEAVES_MAX = 2_048
-"""Compiled writes that one statement keeps."""
 
 
 class LeafSteps(Protocol):
@@ -49,18 +42,16 @@ _CompiledT = TypeVar("_CompiledT", bound=LeafSteps)
 
 
 class Leaf(Generic[_CompiledT]):
-    """The write to one leaf.  lookups: its dependencies in the catalogue."""
+    """The write to one leaf."""
 
-    def __init__(self, compiled: _CompiledT, tree: PartitionTree, row_id: tuple[SequenceDefault, ...], lookups: RecordingCatalog) -> None:
-        self.compiled, self.table, self.lookups, self._row_id = compiled, compiled.write.table, lookups, row_id
+    def __init__(self, compiled: _CompiledT, tree: PartitionTree, row_id: tuple[SequenceDefault, ...]) -> None:
+        self.compiled, self.table, self._row_id = compiled, compiled.write.table, row_id
         self.places = tree.places(self.table)
         self.row_of = picker(self.places)
         """Returns the leaf's row for one of the partitioned table."""
         own = {place: at for at, place in enumerate(self.places)}
         self._back = picker([own.get(place, len(own)) for place in range(len(tree.table.columns))])
         self._steps: dict[tuple[int, str], tuple[WriteSteps, WriteSteps]] = {}
-        self.checked: Callable[[], Catalog | None] = lambda: None
-        """The latest version of the catalogue that it is known to serve."""
 
     def whole_row(self, row: Row) -> Row:
         """Return the partitioned table's row for one of the leaf."""
@@ -98,26 +89,12 @@ class Leaves(Generic[_CompiledT]):
 
     def __init__(self, write: Write, keys: PartitionKeys, compile_: Callable[[Write], _CompiledT]) -> None:
         self.write, self.keys, self._compile = write, keys, compile_
-        self._known: dict[int, Leaf[_CompiledT]] = {}
+        self._known = LateWrites[Leaf[_CompiledT]]()
 
     def of(self, table: TableDescriptor, execution: Execution) -> Leaf[_CompiledT]:
         """Return the write to a leaf.  Raises SqlErrors."""
-        leaf, catalog = self._known.get(table.table_id), execution.catalog
-        if leaf is not None and leaf.checked() is catalog:
-            return leaf
-        if leaf is None or not leaf.lookups.is_unchanged_in(catalog):
-            if len(self._known) >= LEAVES_MAX:
-                self._known.clear()
-            leaf = self._known[table.table_id] = self._bound(table, execution)
-        leaf.checked = weakref.ref(catalog)
-        return leaf
+        return self._known.get(table.table_id, execution, partial(self._bound, table))
 
-    def _bound(self, table: TableDescriptor, execution: Execution) -> Leaf[_CompiledT]:
-        # Other sessions will use the write, so it keeps a copy of this one, as a plan does.
-        lookups, session, tree = RecordingCatalog(execution.catalog), copy(execution.session), self.keys.tree
-        binder = StatementBinder(lookups, session, execution.services.compile_call, (), len(execution.parameters) - len(STATEMENT_VALUES))
-        with binder.formats():
-            leaf = Leaf(self._compile(bind_leaf_write(self.write, tree, table, binder)), tree, row_id_of(table, binder), lookups)
-        session.forget_statement()
-        lookups.release_others()
-        return leaf
+    def _bound(self, table: TableDescriptor, binder: StatementBinder) -> Leaf[_CompiledT]:
+        tree = self.keys.tree
+        return Leaf(self._compile(bind_leaf_write(self.write, tree, table, binder)), tree, row_id_of(table, binder))

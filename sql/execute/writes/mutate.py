@@ -39,7 +39,7 @@ from dsdb.sql.execute.writes.writing import Writing, writes_of
 from dsdb.sql.plan.operators import Mutate
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
-from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.resources.slices import slices
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.table_rows import Row
@@ -156,7 +156,6 @@ class _Mutation:
                 writing.held.take(part)
             if not self._is_row_by_row:
                 await self._choose(part, writing)
-                await pause(part)
                 continue
             for row in part:
                 await self._choose((row,), writing)

@@ -3,12 +3,19 @@
 A step gets the old rows, which an INSERT does not have, and the result of the step before it.  That is the rows of the source until
 a step assigns values, and then the new rows.  A DELETE assigns none.
 
+The row forms of a list become one generated function.  Adjacent steps share a loop, and a step that waits gets all rows between two loops:
+
+    for old, row in zip(olds or rows, rows):    assign
+    rows = await step(olds, rows, writing)      take the numbers of a sequence
+    for old, row in zip(olds or rows, rows):    check ▸ encode the row ▸ encode its entries ▸ note the keys that it refers to
+
 Not here: the steps themselves, and their order (`steps`).
 """
 
 import enum
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
 from functools import cached_property
 from typing import TypeAlias
 
@@ -17,23 +24,31 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
+from dsdb.sql.execute.operators.long_values import long_values_test
 from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.execute.operators.steps import projecting
-from dsdb.sql.execute.writes.column_values import ColumnValues, evaluating
+from dsdb.sql.execute.operators.steps import Step, projecting
+from dsdb.sql.execute.writes.column_values import ColumnValues
+from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.ir.evaluate import ScalarWriter
+from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Scalar
-from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.plan.tree.scalars import is_immediate
+from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
+from dsdb.storage.python_source import Source
 
 Rows: TypeAlias = Sequence[Row]
 Batch: TypeAlias = pa.RecordBatch
-
+RowStep: TypeAlias = Callable[[Rows, Rows, Writing], Awaitable[Rows]]
 
 ROW_BY_ROW_COST = 50
 """Work of one row's triggers or functions, for `Meter`."""
+QUICK_NODES_MAX = 200
+"""Scalars with more nodes are evaluated apart from the loop of the steps, so that a large batch can go to a thread."""
 
 
 class Phase(enum.IntEnum):
@@ -46,21 +61,83 @@ class Phase(enum.IntEnum):
     STORE = enum.auto()
 
 
-class WriteStep:
-    """A step with only a row form.  It sets `compute`, or defines `rows`."""
+class RowCode:
+    """Writes the row forms of some steps into a function of `olds`, `rows` and `writing`.
 
-    compute: Callable[[Row, Sequence[Datum]], Row] | None = None
-    """The row form of a step that never waits, as a function of one row and the parameters."""
+    is_heavy: values are so large that scalars are evaluated in a thread.  Without is_looping, the function has only one `old` and `row`.
+    """
+
+    def __init__(self, source: Source, *, is_heavy: bool = False, is_looping: bool = True) -> None:
+        self.source, self._is_heavy, self._is_looping = source, is_heavy, is_looping
+        self._loop: ExitStack | None = None
+        self._is_changed = False
+        """Whether the open loop makes new rows."""
+        self._cost = 0
+        """Work of the open loop for a row, as `Pace` counts it."""
+
+    def for_each_row(self, cost: int = 1) -> Source:
+        """Return the source, for statements that read `old`, `row` and `parameters`.  cost: about the number of values that they use."""
+        if self._loop is None and self._is_looping:
+            self.source.line("made = []")
+            self._loop = ExitStack()
+            self._loop.enter_context(self.source.block("for old, row in zip(olds or rows, rows)"))
+        self._cost += cost
+        return self.source
+
+    def replace_row(self, expression: str) -> None:
+        """Give the next steps another row."""
+        self.source.line(f"row = {expression}")
+        self._is_changed = True
+
+    def values(self, scalars: "Scalars") -> str:
+        """Evaluate scalars for each row, and return the expression of their tuple."""
+        source = self.source
+        if not self._is_looping or (scalars.are_quick and not (self._is_heavy and scalars.may_be_heavy)):
+            return ScalarWriter(self.for_each_row(len(scalars.nodes)), [("row", scalars.positions)]).row(scalars.nodes)
+        self.end_loop()
+        values = source.assign(f"iter(await {source.bind(scalars.of_rows, 'evaluate')}(rows, run))", "values")
+        return self.for_each_row().assign(f"next({values})")
+
+    def for_all_rows(self, step: RowStep) -> None:
+        """Call a function for all rows together."""
+        self.end_loop()
+        self.source.line(f"if not (rows := await {self.source.bind(step, 'step')}(olds, rows, writing)): return rows")
+
+    def end_loop(self) -> None:
+        """End the open loop, if there is one."""
+        if self._loop is None:
+            return
+        source = self.source
+        if self._is_changed:
+            source.line("made.append(row)")
+        source.line(f"pace.work += {source.bind(self._cost, 'cost')}")
+        source.line(f"if pace.work >= {PAUSE_COST}: await pace.pause()")
+        self._loop.close()
+        if self._is_changed:
+            source.line("rows = made")
+        self._loop, self._is_changed, self._cost = None, False, 0
+
+
+class WriteStep:
+    """A step with only a row form.  It defines `emit`, or `rows` if it must wait."""
+
+    may_be_heavy = False
+    """See `Scalars`."""
     is_row_by_row = False
     """Whether each row must take all steps before the next one begins, because users' code sees the order."""
     joins_runs = False
-    """Whether `rows` may take the changes of many runs of an UPDATE or DELETE together, with the same outcome (`plans.point_runs`)."""
+    """Whether the runs of an UPDATE or DELETE may take it together, with the same outcome (`plans.point_runs`).
+
+    Before phase STORE, that is a step which only computes a row of a row and the parameters.
+    """
+
+    def emit(self, code: RowCode) -> None:
+        """Write the row form."""
+        code.for_all_rows(self.rows)
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         """Return a row for each of a slice.  A step that `is_row_by_row` may return none, which skips its row."""
-        compute, values = self.compute, writing.run.values
-        assert compute is not None, self
-        return [compute(row, values) for row in rows]
+        raise AssertionError(self)
 
 
 class ColumnStep(WriteStep, ABC):
@@ -70,7 +147,7 @@ class ColumnStep(WriteStep, ABC):
 
     @abstractmethod
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
-        """Do the same as `rows` for an Arrow batch."""
+        """Do what the row form does, for an Arrow batch."""
 
 
 class WriteSteps:
@@ -87,22 +164,48 @@ class WriteSteps:
         count = sum(own < phase for own, _ in self._listed)
         return WriteSteps(self._listed[:count]), WriteSteps(self._listed[count:])
 
-    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        """Run the row forms for one slice, or for one row if `is_row_by_row`.  See `WriteStep.rows`."""
-        for step in self.steps:
-            if step.compute is not None and len(rows) == 1:
-                rows = (step.compute(rows[0], writing.run.values),)
-            elif not (rows := await step.rows(olds, rows, writing)):
+    @cached_property
+    def rows(self) -> RowStep:
+        """Runs the row forms for one slice, or for one row if `is_row_by_row`.  See `WriteStep.rows`."""
+        return self._compiled(self.steps, is_heavy=False)
+
+    @cached_property
+    def _heavy_rows(self) -> RowStep:
+        return self._compiled(self.steps, is_heavy=True)
+
+    def _compiled(self, steps: Sequence[WriteStep], *, is_heavy: bool) -> RowStep:
+        source = Source("write_rows", "olds, rows, writing", is_async=True)
+        code = RowCode(source, is_heavy=is_heavy)
+        source.line("run = writing.run")
+        if not is_heavy and steps is self.steps and any(step.may_be_heavy for step in steps):
+            source.line(f"if run.meter.is_heavy: return await {source.bind(self, 'steps')}._heavy_rows(olds, rows, writing)")
+        source.line("parameters, pace = run.values, run.meter.pace")
+        for number, step in enumerate(steps):
+            if source.is_full:
+                code.for_all_rows(self._compiled(steps[number:], is_heavy=is_heavy))
                 break
-        return rows
+            step.emit(code)
+        code.end_loop()
+        source.line("return rows")
+        function: RowStep = source.function()
+        return function
+
+    def row_function(self) -> Callable[[Row, Sequence[Datum]], Row]:
+        """Compile steps before phase STORE that join runs, as a function of an old row and the parameters."""
+        source = Source("compute_row", "old, parameters")
+        source.line("row = old")
+        for step in self.steps:
+            step.emit(RowCode(source, is_looping=False))
+        source.line("return row")
+        function: Callable[[Row, Sequence[Datum]], Row] = source.function()
+        return function
 
     async def all_rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        """Do the same for any number of rows, and let other tasks run meanwhile."""
+        """Do what `rows` does for any number of rows."""
         made: list[Row] = []
         for part in slices(range(len(rows)), len(rows[0])) if rows else ():
             if not self.is_row_by_row:
                 made += await self.rows(olds[part.start : part.stop], rows[part.start : part.stop], writing)
-                await pause(part)
                 continue
             for at in part:
                 made += await self.rows(olds[at : at + 1], (rows[at],), writing)
@@ -122,14 +225,25 @@ class Scalars:
     """Scalars of a statement over rows with some columns, in both forms.  compile_: None if none of them must wait."""
 
     def __init__(self, scalars: Sequence[Scalar], columns: Sequence[ResultColumn], compile_: Compile | None) -> None:
-        self._scalars, self._columns, self._compile = scalars, columns, compile_
-        positions = positions_of(names := [each.name for each in columns])
-        self.functions = [compile_scalar(scalar, positions) for scalar in scalars] if compile_ is None else []
-        self.of_rows = evaluating(self.functions) if compile_ is None else projecting(scalars, names, compile_)
+        self.nodes, self._columns, self._compile = scalars, columns, compile_
+        self.positions = positions_of([each.name for each in columns])
+        self.are_immediate = compile_ is None or all(map(is_immediate, scalars))
+        computed = [] if compile_ is None else [node for node in own_nodes(*scalars) if node.operands]
+        self.may_be_heavy = bool(computed)
+        """Whether they need a thread if the statement has large values."""
+        self.are_quick = self.are_immediate and len(computed) <= QUICK_NODES_MAX
+        """Whether they need none otherwise."""
+        if computed and self.are_quick:
+            self.are_quick = long_values_test(scalars, self.positions) is None
+
+    @cached_property
+    def of_rows(self) -> Step:
+        """Returns their values for each of some rows."""
+        return projecting(self.nodes, [each.name for each in self._columns], self._compile or no_query)
 
     @cached_property
     def _values(self) -> ColumnValues:
-        return ColumnValues(self._scalars, self._columns, self._compile or self.functions)
+        return ColumnValues(self.nodes, self._columns, self._compile or no_query)
 
     async def of_batch(self, batch: Batch, writing: Writing) -> list[pa.Array]:
         """Return an array for each scalar."""

@@ -1,6 +1,6 @@
 """The one list of steps that every written row takes, built once for a table and a statement.
 
-    operators (`mutate`), keys (`keyed_writes`),    ┌─ row forms, over tuples ─────────────▶ `TableWriter`
+    operators (`mutate`), keys (`keyed_writes`),    ┌─ row forms, as generated code ───────▶ `TableWriter`
     COPY and new tables (`plans.loads`),          ──┤
     actions of foreign keys (`foreign_keys`)        └─ column forms, over Arrow batches ───▶ `bulk_changes`
 
@@ -12,9 +12,8 @@ Invariants:
 Not here: the interface of a step (`step_forms`), and the work that steps queue for the end of the statement (`statement_end`).
 """
 
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
-from functools import cached_property, reduce
-from operator import add
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from functools import cached_property, partial, reduce
 
 import numpy as np
 import pyarrow as pa
@@ -32,10 +31,9 @@ from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
 from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.leaves import Leaves
 from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
-from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, Rows, Scalars, WriteStep, WriteSteps
+from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, RowCode, Rows, Scalars, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.sql.ir.evaluate import row_maker
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -43,10 +41,14 @@ from dsdb.sql.session.commands.sequences import draw_values, take_values
 from dsdb.sql.table.column_changes import datum_rows, differing, table_batch
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import NewRows
-from dsdb.sql.table.references import TableReferences
+from dsdb.sql.table.references import Reference, TableReferences
 from dsdb.sql.table.table_rows import TableRows, picker
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 from dsdb.sql.types.sql_type import BIGINT
+from dsdb.storage.python_source import Source, tuple_of
+
+PENDING_BYTES_MAX = 2 << 20
+"""Encoded rows that a write gathers, unless their unique keys must be checked together."""
 
 
 class CompiledWrite:
@@ -120,13 +122,18 @@ class CompiledWrite:
         if write.table.is_view:
             yield Phase.STORE, _Count()
             return
-        yield Phase.STORE, _Store(write.writer, command, self.positions)
+        # A BEFORE trigger may change any column.
+        changeable = range(len(write.names)) if triggers is not None and UPDATE in triggers.before_row else self.positions
+        yield Phase.STORE, _Store(write, command, self.positions, changeable)
+        indexes = [index for index in write.writer.secondary if command != UPDATE or index.moved_by(changeable)]
+        for index in indexes:
+            yield Phase.STORE, _StoreEntries(write.writer, index, command, self.positions, changeable)
         if self._shares_table or self._calls_volatile:
             yield Phase.STORE, _Show(command, to_writes=self._shares_table, to_functions=self._calls_volatile)
         # Constraints between rows hold at the end of the statement, so their steps only queue keys.
         if write.writer.references is not None and (command != INSERT or write.table.foreign_keys):
-            yield Phase.STORE, _Moved(write.writer.references) if is_move else _ForeignKeys(write.writer.references, command)
-        for index in write.writer.secondary:
+            yield Phase.STORE, _Moved(write.writer.references) if is_move else _ForeignKeys(write.writer.references, command, changeable)
+        for index in indexes:
             if index.is_deferrable and command != DELETE:
                 yield Phase.STORE, _DeferrableKey(index, self.positions)
             elif isinstance(index, ExclusionEntries) and index.is_exclusive and command != DELETE:
@@ -152,17 +159,14 @@ class _Assign(ColumnStep):
 
     def __init__(self, values: Scalars, action: Action, table: TableRows) -> None:
         width, numbers = len(table.table.columns), {position: number for number, position in enumerate(action.positions)}
-        self._values, self._table = values, table
+        self._values, self.may_be_heavy = values, values.may_be_heavy
+        self._table, self._inserts, self.joins_runs = table, action.command == INSERT, values.are_immediate
         self._pick = picker([width + numbers[at] if at in numbers else at for at in range(width)])
         """Returns the new row, given the old one followed by the assigned values."""
-        if values.functions:
-            self.compute = row_maker([values.functions[numbers[at]] if at in numbers else at for at in range(width)])
 
-    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        if self.compute is not None:
-            return await super().rows(olds, rows, writing)
-        values = await self._values.of_rows(rows, writing.run)
-        return list(map(self._pick, map(add, olds, values))) if olds else values
+    def emit(self, code: RowCode) -> None:
+        values = code.values(self._values)
+        code.replace_row(values if self._inserts else f"{code.source.bind(self._pick, 'pick')}(old + {values})")
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         arrays = await self._values.of_batch(rows, writing)
@@ -213,6 +217,8 @@ class _BeforeTriggers(WriteStep):
 class _OfRules(ColumnStep):
     """A step that evaluates some stored expressions of the table."""
 
+    joins_runs = True
+
     def __init__(self, rules: RowConstraints, evaluated: Collection[CompiledExpression], target: WriteTarget) -> None:
         self._rules, self._evaluated, self._target = rules, evaluated, target
 
@@ -221,14 +227,24 @@ class _OfRules(ColumnStep):
         columns = [ResultColumn(name, each.type) for name, each in zip(self._target.columns, self._target.table.columns)]
         return ColumnValues([rule.bound for rule in self._evaluated], columns, [rule.compiled for rule in self._evaluated])
 
+    async def _raise_first(self, rows: Batch, failures: Iterable[int], writing: Writing) -> None:
+        """Give some rows that have failed the column form to the row form, which raises their errors."""
+        for at in failures:
+            row = list(datum_rows(self._target.rows.layout.columns, rows.slice(at, 1)))
+            await WriteSteps([(Phase.CHECK, self)]).rows((), row, writing)
+
 
 class _Generate(_OfRules):
     """Computes the generated columns, also those that a schema change is filling."""
 
     def __init__(self, rules: RowConstraints, target: WriteTarget) -> None:
-        generators = rules.generators
-        super().__init__(rules, generators.values(), target)
-        self.compute = row_maker([generators[at].compiled if at in generators else at for at in range(len(target.columns))])
+        super().__init__(rules, rules.generators.values(), target)
+
+    def emit(self, code: RowCode) -> None:
+        generators, width = self._rules.generators, len(self._target.columns)
+        source, numbers = code.for_each_row(len(generators)), {at: width + number for number, at in enumerate(generators)}
+        values = [f"{source.bind(rule.compiled, 'generate')}(row, parameters)" for rule in generators.values()]
+        code.replace_row(f"{source.bind(picker([numbers.get(at, at) for at in range(width)]), 'pick')}(row + {tuple_of(values)})")
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         values = dict(zip(self._rules.generators, await self._values.of(rows, writing.run)))
@@ -242,15 +258,15 @@ class _Require(ColumnStep):
     """Raises an error unless a condition of a policy or a view is true."""
 
     def __init__(self, truth: Scalars, error: Callable[[], SqlError]) -> None:
-        self._truth, self._error = truth, error
+        self._values, self.may_be_heavy = truth, truth.may_be_heavy
+        self._error, self.joins_runs = error, truth.are_immediate
 
-    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        if not all(truth for (truth,) in await self._truth.of_rows(rows, writing.run)):
-            raise self._error()
-        return rows
+    def emit(self, code: RowCode) -> None:
+        truths = code.values(self._values)
+        code.source.line(f"if not {truths}[0]: raise {code.source.bind(self._error, 'error')}()")
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
-        [truths] = await self._truth.of_batch(rows, writing)
+        [truths] = await self._values.of_batch(rows, writing)
         if truths.true_count < len(truths):
             raise self._error()
         return rows
@@ -261,13 +277,14 @@ class _Constraints(_OfRules):
 
     def __init__(self, rules: RowConstraints, target: WriteTarget) -> None:
         super().__init__(rules, rules.conditions, target)
-        self.compute = rules.checked
+
+    def emit(self, code: RowCode) -> None:
+        self._rules.emit(code.for_each_row(1 + len(self._evaluated)))
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         failures = [rows.column(position).is_null() for position in self._rules.required if rows.column(position).null_count]
         failures += [pc.invert(truths.fill_null(True)) for truths in await self._values.of(rows, writing.run) if truths.false_count]
-        for at in np.flatnonzero(reduce(pc.or_, failures)) if failures else ():
-            await self.rows((), list(datum_rows(self._target.rows.layout.columns, rows.slice(at, 1))), writing)
+        await self._raise_first(rows, np.flatnonzero(reduce(pc.or_, failures)) if failures else (), writing)
         return rows
 
 
@@ -276,13 +293,16 @@ class _WithinBounds(_OfRules):
 
     def __init__(self, write: Write, bounds: PartitionKeys) -> None:
         super().__init__(write.rules, bounds.rules, write.target)
-        self._bounds, self.compute = bounds, lambda row, _: within_bounds(write, row)
+        self._bounds, self._check = bounds, partial(within_bounds, write)
+
+    def emit(self, code: RowCode) -> None:
+        source = code.for_each_row(len(self._evaluated))
+        source.line(f"{source.bind(self._check, 'within_bounds')}(row)")
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         table_id = self._target.table.table_id
         found = await descended(self._bounds.tree, await self._values.of(rows, writing.run), table_id)
-        for at in np.flatnonzero(found != table_id)[:1]:
-            await self.rows((), list(datum_rows(self._target.rows.layout.columns, rows.slice(at, 1))), writing)
+        await self._raise_first(rows, np.flatnonzero(found != table_id)[:1], writing)
         return rows
 
 
@@ -297,35 +317,60 @@ class _Count(WriteStep):
         return rows
 
 
-class _Store(ColumnStep):
-    """Writes the rows and their index entries, which checks the unique keys.  Both forms gather rows first."""
+class _StoreEntries(ColumnStep):
+    """Makes the writes to one index, for `Writing.store`.  In the column form, `_Store` does that for all indexes."""
 
-    def __init__(self, writer: TableWriter, command: str, positions: Collection[int]) -> None:
-        self._command = command
-        self.joins_runs = command == DELETE or not writer.moves_keys(positions)
+    def __init__(
+        self, writer: TableWriter, index: IndexEntries, command: str, assigned: Collection[int], changeable: Collection[int]
+    ) -> None:
+        self._index, self._command, self._assigned, self._changeable = index, command, assigned, changeable
+        self._moves_keys = writer.moves_keys(changeable)
+        self.joins_runs = command == DELETE or not self._moves_keys
 
-    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        self._count(len(rows), writing)
+    def emit(self, code: RowCode) -> None:
+        index = self._index
+        source = code.for_each_row(len(index.rows.layout.columns) + index.extra_width)
+        source.line("pending = writing.pending")
         if self._command == INSERT:
-            writing.inserted += rows
+            index.emit_insert(source)
         elif self._command == UPDATE:
-            writing.updated += zip(olds, rows)
+            index.emit_update(source, self._assigned, self._changeable, moves_keys=self._moves_keys)
         else:
-            writing.deleted += olds
+            index.emit_delete(source)
+
+    async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         return rows
+
+
+class _Store(_StoreEntries):
+    """Writes and counts the rows.  Both forms gather them first, and then check the unique keys."""
+
+    def __init__(self, write: Write, command: str, assigned: Collection[int], changeable: Collection[int]) -> None:
+        super().__init__(write.writer, write.writer.primary, command, assigned, changeable)
+        self._frees_keys = write.command != INSERT or (write.conflict is not None and self._moves_keys)
+        """Whether a later row of the statement may free a unique key that an earlier one claims."""
+
+    def emit(self, code: RowCode) -> None:
+        source, may_store = code.for_each_row(), " and not writing.pending.claimed" if self._frees_keys else ""
+        source.line(f"if writing.pending.size_bytes > {PENDING_BYTES_MAX}{may_store}: await writing.store()")
+        super().emit(code)
+        source.line("writing.count += 1")
+        if self._command != DELETE:
+            source.line("pending.size_bytes += len(value)")
+        if self._command != UPDATE:
+            source.line("writing.inserted_count += 1" if self._command == INSERT else "writing.deleted_count += 1")
+        if self._command != INSERT:
+            source.line("pending.updated.append(old)" if self._command == UPDATE else "pending.deleted.append(old)")
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         assert writing.changes is not None, "within `by_columns`"
-        self._count(rows.num_rows, writing)
+        writing.count += rows.num_rows
+        if self._command == INSERT:
+            writing.inserted_count += rows.num_rows
+        elif self._command == DELETE:
+            writing.deleted_count += rows.num_rows
         await writing.changes.write(olds, None if self._command == DELETE else rows)
         return rows
-
-    def _count(self, rows: int, writing: Writing) -> None:
-        writing.count += rows
-        if self._command == INSERT:
-            writing.inserted_count += rows
-        elif self._command == DELETE:
-            writing.deleted_count += rows
 
 
 class _Show(WriteStep):
@@ -343,18 +388,32 @@ class _Show(WriteStep):
 class _ForeignKeys(ColumnStep):
     """Queues the keys that rows newly refer to, and the referenced ones that they lose (`foreign_keys`)."""
 
-    def __init__(self, references: TableReferences, command: str) -> None:
-        self._references, self._command = references, command
+    def __init__(self, references: TableReferences, command: str, changeable: Collection[int]) -> None:
+        self._references, self._command, self._changeable = references, command, changeable
         # An update of a referenced key changes a unique key, which `_Store` tells.
         self.joins_runs = command != DELETE or not references.has_children
 
+    def emit(self, code: RowCode) -> None:
+        for reference in () if self._command == DELETE else self._references.parents:
+            moving = [at for at in reference.child_positions if at in self._changeable]
+            # MATCH FULL also checks an old row that has a NULL.
+            is_always = self._command == INSERT or reference.foreign_key.is_full
+            if is_always or moving:
+                self._emit_reference(code.for_each_row(len(reference.child_positions)), reference, () if is_always else moving)
+        is_deleting = self._command == DELETE and self._references.has_children
+        if is_deleting or (self._command == UPDATE and self._references.may_lose_keys(self._changeable)):
+            code.for_all_rows(self.rows)
+
+    def _emit_reference(self, source: Source, reference: Reference, moving: Sequence[int]) -> None:
+        differs = " or ".join([f"old[{at}] is not row[{at}]" for at in [source.bind(position, "at") for position in moving]])
+        tests = [f"({differs})"] if moving else []
+        tests.append(f"(key := {source.bind(reference.key_of_new, 'key')}(row)) is not None")
+        if self._command == UPDATE:
+            tests.append(f"key != {source.bind(reference.key_in_child, 'key')}(old)")
+        source.line(f"if {' and '.join(tests)}: writing.pending.referred.setdefault(({source.bind(reference, 'reference')}, key), row)")
+
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        if self._command == INSERT:
-            self._references.note_inserted(rows, writing.statement.changed_keys)
-        elif self._command == UPDATE:
-            self._references.note_updated(list(zip(olds, rows)), writing.statement.changed_keys)
-        else:
-            self._references.note_deleted(olds, writing.statement.changed_keys)
+        self._references.note_removed(olds, None if self._command == DELETE else rows, writing.statement.changed_keys)
         return rows
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
@@ -370,7 +429,7 @@ class _Moved(WriteStep):
         self._references = references
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        self._references.note_moved(list(zip(olds, rows)), writing.statement.changed_keys)
+        self._references.note_removed(olds, rows, writing.statement.changed_keys, is_move=True)
         return rows
 
 

@@ -13,7 +13,6 @@ Invariants:
 
 from collections.abc import AsyncIterator, Awaitable, Collection, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
-from operator import is_not
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -32,7 +31,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.partitions.levels import Numbers
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter, WritingStatement
+from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, KeyChanges, TableWriter, WritingStatement
 
 
 class _StoreError(Exception):
@@ -68,7 +67,7 @@ class Writing(msgspec.Struct, eq=False):
     run: Run
     statement: WritingStatement
     positions: Collection[int] = ()
-    """Of the columns that its updates set, or their triggers."""
+    """Of the columns that its updates set."""
     reads_first: bool = False
     """Whether new keys are read before they are written, because the statement may have written them, or has decided by their absence."""
     source_rows: int = 0
@@ -80,12 +79,10 @@ class Writing(msgspec.Struct, eq=False):
     """Numbers of the inserted and the deleted ones among them."""
     is_counted: bool = True
     """Whether pg_stat_all_tables shows them."""
-    inserted: list[Row] = []
-    updated: list[tuple[Row, Row]] = []
-    deleted: list[Row] = []
-    """The rows that wait for `store`."""
+    pending: KeyChanges = msgspec.field(default_factory=KeyChanges)
+    """The writes that wait for `store`."""
     new_keys: list[bytes] = []
-    """Their primary keys, if other writes of the statement must know them."""
+    """The primary keys of their rows, if other writes of the statement must know them."""
     changes: TableChanges | None = None
     """Within `by_columns`: takes the batches."""
     whole: "Writing | None" = None
@@ -108,12 +105,9 @@ class Writing(msgspec.Struct, eq=False):
         if old is not None and self.is_disturbed:
             await self._check_unchanged([old], "updated")
         try:
-            row = await triggers.before(command, old, new, self.run.execution, whole._store_for_trigger)
+            return await triggers.before(command, old, new, self.run.execution, whole._store_for_trigger)
         except _StoreError as carrier:
             raise carrier.error from None
-        if row is not None and old is not None and new is not None:
-            self.positions = {*self.positions, *[at for at, differs in enumerate(map(is_not, row, new)) if differs]}
-        return row
 
     @contextmanager
     def seen_by_functions(self) -> Iterator[None]:
@@ -135,28 +129,20 @@ class Writing(msgspec.Struct, eq=False):
             raise _StoreError(error) from None
 
     async def store(self, known: Collection[IndexEntries] = ()) -> None:
-        """Write the gathered rows: first those that free keys, then those that take them.  known: as for `TableWriter.insert`."""
-        writer, statement = self.writer, self.statement
+        """Write the gathered rows.  known: as for `TableWriter.store`."""
         while self.waiting:
             del self.waiting[part := next(iter(self.waiting))]
             await part.store()
-        is_disturbed = writer.table.table_id in self.run.execution.written_by_nested
-        if deleted := self.deleted:
-            self.deleted = []
-            if is_disturbed:
-                await self._check_unchanged(deleted, "deleted")
-            await writer.delete(deleted, statement)
-        if updated := self.updated:
-            self.updated = []
-            if is_disturbed:
-                await self._check_unchanged([old for old, _ in updated], "updated")
-            await writer.update(updated, self.positions, statement)
-        if inserted := self.inserted:
-            self.inserted = []
-            # An AFTER trigger must not fire for a duplicate that only the commit would find.
-            reads_first = self.reads_first or statement.is_in_block or (self.triggers is not None and self.triggers.has_after)
-            seen = set() if reads_first else self._added_keys
-            await writer.insert(inserted, statement, seen, reads_first=reads_first, known=() if is_disturbed else known)
+        if not (pending := self.pending).writes and not pending.referred:
+            return
+        self.pending = KeyChanges()
+        if self.writer.table.table_id in self.run.execution.written_by_nested:
+            await self._check_unchanged(pending.deleted, "deleted")
+            await self._check_unchanged(pending.updated, "updated")
+            known = ()
+        # An AFTER trigger must not fire for a duplicate that only the commit would find.
+        reads_first = self.reads_first or (self.triggers is not None and self.triggers.has_after)
+        await self.writer.store(pending, self.statement, None if reads_first else self._added_keys, known)
 
     @asynccontextmanager
     async def by_columns(self, *, deletes: bool = False) -> AsyncIterator[None]:

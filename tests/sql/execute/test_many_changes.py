@@ -1,7 +1,7 @@
 """UPDATE and DELETE on Arrow columns, with limits so low that some dozen rows take every way: blocks, runs in a file, joins."""
 
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -42,11 +42,13 @@ def db(connection: Connection, monkeypatch: pytest.MonkeyPatch, request: pytest.
 def only_columns(monkeypatch: pytest.MonkeyPatch) -> None:
     """Fail if a row is updated or deleted on its own."""
 
-    async def refuse(writer: TableWriter, rows: Sequence[object], *_: object) -> None:
-        raise AssertionError(f"{len(rows)} single rows of {writer.table.name}")
+    store = TableWriter.store
 
-    monkeypatch.setattr(TableWriter, "update", refuse)
-    monkeypatch.setattr(TableWriter, "delete", refuse)
+    def refuse(writer: TableWriter, changes: Any, *rest: Any) -> Any:
+        assert not changes.updated + changes.deleted, f"single rows of {writer.table.name}"
+        return store(writer, changes, *rest)
+
+    monkeypatch.setattr(TableWriter, "store", refuse)
 
 
 def one(db: Connection, query: str) -> Any:
