@@ -7,35 +7,41 @@ Invariants:
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
+from typing import ClassVar
 
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.statements.nested import NestedStatement, assignment_to
+from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement, assignment_to
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionTerminationError, SerializationError, SqlError
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
+from dsdb.sql.resources.worker_thread import are_heavy
 from dsdb.sql.routines.catalog_release import leave_catalog
 from dsdb.sql.routines.subtransactions import subtransaction
-from dsdb.sql.session.context.execution import BlockNeededError, Execution, NestedRunner
+from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.cursors import Cursor, OpenCursors
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 
 NOTICES_MAX = 100_000
 """Notices of one statement.  They wait in memory until it ends; further ones are dropped."""
 NOTICE_CHARS_MAX = 32 << 20
 """Characters of these notices."""
-TURN_WORK = 5
-"""The work of a turn of a loop, as `Pace` counts it."""
+STEP_WORK = 5
+"""The least work of a statement that is not inlined, as `Pace` counts it."""
 TURNS_WITH_CATALOG_MAX = 10_000
 """After this many turns of loops a statement releases the catalogue, so that it delays no schema change."""
+INLINE_ITEMS_MAX = 20_000
+"""Items of the arrays of an expression that is evaluated on the event loop.  Printing them takes some 10 ms."""
+ITEMS_PER_WORK = 20
 
 _TOO_MANY_NOTICES = Notice("the statement has sent too many notices, so further ones are dropped", "01000", "WARNING")
 
@@ -48,6 +54,8 @@ class Frame(msgspec.Struct, eq=False):
     call: RoutineCall
     trigger: TriggerEvent | None = None
     inputs: StatementInputs = NO_INPUTS
+    work_max: ClassVar[int] = PAUSE_COST
+    """The work that a loop may do before it calls `pause`."""
 
     @property
     def is_volatile(self) -> bool:
@@ -59,20 +67,16 @@ class Frame(msgspec.Struct, eq=False):
         """Stores the rows that the calling statement has gathered, if it is in the middle of a write."""
         return (self.trigger and self.trigger.store_rows) or self.execution.store_rows
 
-    @property
-    def _runner(self) -> "NestedRunner[Frame]":
-        return self.execution.services.nested
-
     async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
         """Run a statement.  If it has rows, the result has `rows`: all, or at least as many as are wanted.  Raises SqlErrors.
 
         stops: a query ends after the wanted rows, and has no effects for others.
         """
-        return await self._runner.run(self, statement, parameters, wanted, stops)
+        return await self.execution.services.nested.run(self, statement, parameters, wanted, stops)
 
     async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
         """Compute further rows of an open query, as a statement of their own.  Raises SqlErrors."""
-        await self._runner.within_statement(self, work)
+        await self.execution.services.nested.within_statement(self, work)
 
     def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
         """Run a statement, and yield its result with a part of the rows at a time; at least once.  Close the generator.
@@ -80,19 +84,49 @@ class Frame(msgspec.Struct, eq=False):
         Many rows wait in Arrow form, in a file if need be.  The caller may run statements, and commit, between two parts.
         is_loop: the caller may stop early, so the effects of a query wait until their rows are wanted.
         """
-        return self._runner.parts(self, statement, parameters, is_loop)
+        return self.execution.services.nested.parts(self, statement, parameters, is_loop)
 
     async def cursor(self, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
         """Begin a statement, and return a cursor over its rows, for the session's cursors.  Raises SqlErrors."""
-        return await self._runner.cursor(self, statement, parameters, is_scrollable)
+        return await self.execution.services.nested.cursor(self, statement, parameters, is_scrollable)
+
+    def context(self) -> object:
+        """Return a value that is equal in all frames of the node in which names and expressions mean the same."""
+        execution, session = self.execution, self.execution.session
+        version, is_seeded = (execution.outermost or execution).catalog.version, session.random_values is not None
+        return version, session.temporary.number, session.database, session.user, session.settings.of_plans, is_seeded
+
+    def values_in(self, context: object) -> Sequence[Datum] | None:
+        """Return the statement values, unless the frame has left a context."""
+        return self.execution.session.statement_values() if self.context() == context else None
+
+    def scalar(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
+        """Return the plan of `SELECT expression` for the types of some parameters.  Raises SqlErrors."""
+        return self.execution.services.nested.scalar(self, statement, parameters)
 
     def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
         """Return the type and the value of `SELECT expression`; None if it takes `run`: for a table, a call, or a large value."""
-        return self._runner.evaluate_nowait(self, statement, parameters)
+        try:
+            known = self.scalar(statement, parameters)
+            if known.compute is None:
+                return None
+            values = known.values(parameters, self.execution.session.statement_values())
+            return None if are_heavy(values) and not self._take_long_arrays(values) else (known.type, known.compute((), values))
+        except SqlError as error:
+            error.position = None
+            raise
+
+    def _take_long_arrays(self, values: Sequence[Datum]) -> bool:
+        """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
+        items = sum([len(value) for value in values if isinstance(value, tuple | ShapedArray)])
+        if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if not isinstance(value, tuple | ShapedArray)]):
+            return False
+        self.execution.attempt.work += items // ITEMS_PER_WORK
+        return True
 
     async def evaluate(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum]:
         """Return the type and the value of a query of one column and at most one row.  Raises SqlErrors."""
-        found = self._runner.evaluate_nowait(self, statement, parameters)
+        found = self.evaluate_nowait(statement, parameters)
         if found is not None:
             return found
         result = await self.run(statement, parameters, 1)
@@ -154,11 +188,11 @@ class Frame(msgspec.Struct, eq=False):
         nesting.notice_chars += sum([len(text or "") for text in (notice.message, notice.detail, notice.hint, notice.context)])
         notices.append(notice if len(notices) < NOTICES_MAX and nesting.notice_chars <= NOTICE_CHARS_MAX else _TOO_MANY_NOTICES)
 
-    async def pause(self) -> None:
-        """Count a turn of a loop, and let other tasks run now and then.  *Cancellation*: this is where a loop ends."""
+    async def pause(self, turns: int = 1) -> None:
+        """Count turns of a loop, and let other tasks run now and then.  *Cancellation*: this is where a loop ends."""
         nesting, pace = self.nesting, self.execution.attempt
-        pace.work += TURN_WORK
-        nesting.turns += 1
+        pace.work += STEP_WORK
+        nesting.turns += turns
         if pace.work >= PAUSE_COST:
             await pace.pause()
         if nesting.turns >= TURNS_WITH_CATALOG_MAX and not nesting.has_left_catalog:

@@ -17,6 +17,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.scalars.variables import assignment_query, keeping_oids, mark_variables
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_general
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -29,14 +30,15 @@ ASSIGNMENTS_MAX = 1_024
 
 
 class CachedScalar(msgspec.Struct, frozen=True):
-    """The last plan of an expression, with its cache key.  settings: an identity token, which also identifies the session.
+    """The last plan of an expression, with its cache key.
 
-    compute: None if the expression has no fast path; values: returns the plan's parameters (`CachedPlan.values`).
+    compute: None if the expression must wait; scalar: its bound form, if that takes the parameters as they are;
+    values: returns the plan's parameters (`CachedPlan.values`).
     """
 
-    settings: object
-    context: tuple[object, ...]
+    key: object
     type: SqlType
+    scalar: Scalar | None
     compute: Compiled | None
     values: Callable[[Sequence[Any], tuple[Datum, ...]], tuple[Datum, ...]]
 

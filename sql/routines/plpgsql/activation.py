@@ -27,6 +27,7 @@ BYTES_PER_WORK = 1_600
 """Making so much of a value is one unit of work, as `Pace` counts it."""
 SIZED = frozenset({str, bytes, tuple})
 """The classes of values that can be large."""
+_NESTED = (tuple, ShapedArray)
 
 Typed = tuple[SqlType, Any]
 """A value with its type."""
@@ -72,6 +73,7 @@ class Activation:
 
     def __init__(self, frame: Frame, name: str, types: list[SqlType], values: list[Any]) -> None:
         self.frame = frame
+        self.pace = frame.execution.attempt
         self.name = name
         """The routine, as contexts show it."""
         self.types = types
@@ -106,7 +108,7 @@ class Activation:
                 return
             self._sizes, self._holding = {}, Holding()
         self._sizes[key] = size
-        self.frame.execution.attempt.work += size // BYTES_PER_WORK
+        self.pace.work += size // BYTES_PER_WORK
         self._holding.cover_or_fail(sum(self._sizes.values()), "the variables of the function need")
 
     def setting(self, name: str) -> str:
@@ -128,8 +130,8 @@ class Activation:
             return text_printer(type_)(value)
 
 
-CompiledStatement = Callable[[Activation], Awaitable[Jump | None]]
-"""Runs a statement, or several."""
+CompiledStatement = Callable[[Activation], Awaitable[object]]
+"""Runs a statement that does not jump."""
 
 
 def has_extra_check(settings: Mapping[str, str], check: str) -> bool:
@@ -152,7 +154,8 @@ def extra_check(settings: Mapping[str, str], check: str, error: SqlError) -> Not
 
 def size_of(value: Any) -> int:
     """Estimate the memory of a value."""
-    if type(value) not in (tuple, ShapedArray) or not value:
+    if type(value) not in _NESTED or not value:
         return sys.getsizeof(value)
     sample = value[:: len(value) // SAMPLED_ITEMS + 1]
-    return sys.getsizeof(value) + sum(map(size_of, sample)) * len(value) // len(sample)
+    size = sum([size_of(item) if type(item) in _NESTED else sys.getsizeof(item) for item in sample])
+    return sys.getsizeof(value) + size * len(value) // len(sample)

@@ -9,10 +9,11 @@ from dsdb.sql.functions.arrays.subscripts import OMITTED, item_at, with_item, wi
 from dsdb.sql.functions.extensions.hstore import with_key
 from dsdb.sql.functions.json.editing import with_member
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, Typed
+from dsdb.sql.routines.plpgsql.activation import Activation, Typed
+from dsdb.sql.routines.plpgsql.code import LENGTHS_MAX, PieceWriter, Step, awaiting
 from dsdb.sql.routines.plpgsql.queries import Expression
-from dsdb.sql.routines.plpgsql.scopes import Reference, Scope
-from dsdb.sql.routines.plpgsql.variables import check_assignable, converted, nulls_of, reader_of, reference_target
+from dsdb.sql.routines.plpgsql.scopes import Reference, Scope, Variable
+from dsdb.sql.routines.plpgsql.variables import check_assignable, converted, nulls_of, read, reference_target, variable_target
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.builtin.hstore import HSTORE
 from dsdb.sql.types.sql_type import INT, JSONB, TEXT, UNKNOWN, SqlType, array_of
@@ -25,26 +26,33 @@ class _Subscript(NamedTuple):
     is_slice: bool
 
 
-def compile_assignment(statement: syntax.Assignment, scope: Scope) -> CompiledStatement:
+def compile_assignment(statement: syntax.Assignment, scope: Scope) -> Step:
     """Compile an assignment."""
     variable, fields = scope.reference(statement.target)
     check_assignable(variable, statement.target)
-    whole = Reference(variable, fields[:1])
-    assign, read = reference_target(whole), reader_of(whole)
-    expression = Expression(statement.value, scope, assignment=statement.text)
-    nowait = expression.nowait
+    whole, expression = Reference(variable, fields[:1]), Expression(statement.value, scope, assignment=statement.text)
     path = [step if isinstance(step, str) else _subscript(step, scope) for step in (*fields[1:], *statement.steps)]
+    assign = reference_target(whole)
 
-    async def assign_whole(run: Activation) -> None:
-        type_, value = nowait(run) or await expression.wait_value(run)
-        await assign(run, type_, value)
+    async def assign_part(run: Activation, given: SqlType, value: Any) -> None:
+        type_, old = read(whole, run)
+        await assign(run, type_, await _with_part(run, type_, old, path, (given, value)))
 
-    async def assign_part(run: Activation) -> None:
-        new = await expression.value(run)
-        type_, old = read(run)
-        await assign(run, type_, await _with_part(run, type_, old, path, new))
+    return awaiting(assign_part if path else assign, expression) if path or fields else assigning(variable, expression)
 
-    return assign_part if path else assign_whole
+
+def assigning(variable: Variable, expression: Expression) -> Step:
+    """Return the step that assigns a whole variable."""
+    if variable.is_flexible or variable.is_not_null:
+        return awaiting(variable_target(variable), expression)
+
+    def write(writer: PieceWriter) -> None:
+        value = writer.value(expression, variable.type)
+        if variable.type.kind in LENGTHS_MAX:
+            writer.source.line(f"if {value} is not None: run.count_memory({variable.slot}, {value})")
+        writer.source.line(f"v[{variable.slot}] = {value}")
+
+    return Step(write)
 
 
 def _subscript(written: syntax.Subscript, scope: Scope) -> _Subscript:

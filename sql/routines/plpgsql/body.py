@@ -15,7 +15,8 @@ from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
 from dsdb.sql.parse.plpgsql.statements import parse_program
 from dsdb.sql.routines.frame import Frame
-from dsdb.sql.routines.plpgsql.activation import RETURN, Activation, CompiledStatement, SetRows
+from dsdb.sql.routines.plpgsql.activation import RETURN, Activation, SetRows
+from dsdb.sql.routines.plpgsql.code import Piece
 from dsdb.sql.routines.plpgsql.declarations import is_supported
 from dsdb.sql.routines.plpgsql.queries import in_time
 from dsdb.sql.routines.plpgsql.returns import has_implicit_result, outputs_of
@@ -52,7 +53,7 @@ class _Compiled(NamedTuple):
 
     name: str
     unit: Unit
-    step: CompiledStatement
+    piece: Piece
     values: list[Any]
     input_slots: list[int]
     of_trigger: list[tuple[int, Callable[[TriggerEvent], Any]]]
@@ -73,7 +74,7 @@ def _compile(call: RoutineCall, binder: StatementBinder, *, is_validating: bool 
                     scope = scope.with_name(name, unit.variable(name, type_))
                     of_trigger.append((len(unit.types) - 1, read))
         scope, input_slots = _with_arguments(scope)
-        step = compile_block(program.block, scope.with_name("found", found))
+        piece = Piece(compile_block(program.block, scope.with_name("found", found)))
     except SqlError as error:
         if not is_validating or error.position is None:
             line = routine.body.count("\n", 0, error.position) + 1 if error.position else 1 if unit is None else unit.line
@@ -81,7 +82,7 @@ def _compile(call: RoutineCall, binder: StatementBinder, *, is_validating: bool 
             error.position = None
         raise
     unit.binder = None
-    return _Compiled(_shown_name(routine, binder), unit, step, [False, *[None] * (len(unit.types) - 1)], input_slots, of_trigger)
+    return _Compiled(_shown_name(routine, binder), unit, piece, [False, *[None] * (len(unit.types) - 1)], input_slots, of_trigger)
 
 
 def _shown_name(routine: RoutineDescriptor, binder: StatementBinder) -> str:
@@ -155,29 +156,25 @@ class PlpgsqlBody:
     def __init__(self, call: RoutineCall) -> None:
         self._call = call
         self._variants: list[_Compiled] = []
-        # The variant that ran last, and what the names of its types depended on.
+        # The variant that ran last, and the context in which its types were found.
         self._last: _Compiled | None = None
-        self._last_place: tuple[object, ...] = ()
+        self._last_context: object = None
 
     async def _compiled_for(self, frame: Frame) -> _Compiled:
-        execution = frame.execution
-        place = (execution.root.catalog, execution.session.search_path)
-        if self._last is not None and place[0] is self._last_place[0] and place[1] == self._last_place[1]:
-            return self._last
-        binder = frame.binder()
+        binder, context = frame.binder(), frame.context()
         compiled = next((variant for variant in self._variants if _is_valid(variant.unit, binder)), None)
         if compiled is None:
             compiled = await in_time(self._call.routine.body, lambda: _compile(self._call, binder))
             self._variants = [compiled, *self._variants[: VARIANTS_MAX - 1]]
-        self._last, self._last_place = compiled, place
+        self._last, self._last_context = compiled, context
         return compiled
 
     async def run(self, frame: Frame, arguments: Sequence[Datum]) -> Any:
         """Run one call.  Raises SqlErrors, with the line in their context."""
         compiled = self._last
-        if compiled is None or compiled.unit.lookups:
+        if compiled is None or (compiled.unit.lookups and frame.context() != self._last_context):
             compiled = await self._compiled_for(frame)
-        name, unit, step, values, input_slots, of_trigger = compiled
+        name, unit, piece, values, input_slots, of_trigger = compiled
         run = Activation(frame, name, unit.types.copy(), values.copy())
         types, values, event = run.types, run.values, frame.trigger
         if event is not None:
@@ -190,7 +187,7 @@ class PlpgsqlBody:
         nesting = frame.nesting
         run.caller, nesting.innermost = nesting.innermost, run
         try:
-            if await step(run) is not RETURN and not has_implicit_result(unit):
+            if await piece.run(run) is not RETURN and not has_implicit_result(unit):
                 run.place, what = "", "function" if event is None else "trigger procedure"
                 raise condition_error("function_executed_no_return_statement", f"control reached end of {what} without RETURN")
         except SqlError as error:
@@ -207,7 +204,7 @@ class PlpgsqlBody:
         if call.result == TRIGGER:
             raise FeatureNotSupportedError("trigger functions can only be called as triggers")
         for slot, value in zip(input_slots, arguments):
-            run.types[slot], run.values[slot] = opened(run.types[slot], value)
+            run.types[slot], run.values[slot] = opened(RECORD, value) if run.types[slot] == RECORD else (run.types[slot], value)
         if call.routine.returns_set:
             run.result = SetRows()
         elif call.result == VOID:

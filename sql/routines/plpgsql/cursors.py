@@ -85,7 +85,7 @@ def _in_order(cursor: syntax.Name, bound: CursorQuery, arguments: Sequence[synta
     return [given[name] for name in names]
 
 
-def compile_open(statement: syntax.Open, scope: Scope) -> CompiledStatement:
+def compile_open(statement: syntax.Open, scope: Scope) -> Opener:
     """Compile OPEN."""
     variable = cursor_variable(statement.cursor, scope)
     if statement.query is None:
@@ -94,11 +94,7 @@ def compile_open(statement: syntax.Open, scope: Scope) -> CompiledStatement:
         raise SqlSyntaxError(f'cursor "{statement.cursor}" already has a query', position=statement.cursor.offset + 1)
     else:
         opener = _opener(variable, query_of(statement.query, scope, is_cursor=True), statement.is_scrollable)
-
-    async def open_cursor(run: Activation) -> None:
-        await opener(run)
-
-    return open_cursor
+    return opener
 
 
 def _name_in(run: Activation, variable: Variable) -> str:

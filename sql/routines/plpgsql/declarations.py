@@ -17,7 +17,9 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.type_names import type_from
-from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, extra_check
+from dsdb.sql.routines.plpgsql.activation import extra_check
+from dsdb.sql.routines.plpgsql.assignments import assigning
+from dsdb.sql.routines.plpgsql.code import Step, at_place, awaiting, joined
 from dsdb.sql.routines.plpgsql.queries import Expression, Query
 from dsdb.sql.routines.plpgsql.scopes import CursorQuery, Level, Scope, Variable
 from dsdb.sql.routines.plpgsql.variables import variable_target
@@ -25,11 +27,10 @@ from dsdb.sql.types.sql_type import REFCURSOR, UNKNOWN, SqlType
 
 NAMES_MAX = 2_000
 """Variables in scope at one place.  Finding one takes time for each."""
-"""Those that sort by code point, as dsdb does."""
 _parsed_type = lru_cache(maxsize=256)(parse_type)
 
 
-def compile_declarations(declarations: tuple[syntax.Declaration, ...], scope: Scope) -> tuple[list[CompiledStatement], Scope]:
+def compile_declarations(declarations: tuple[syntax.Declaration, ...], scope: Scope) -> tuple[list[Step], Scope]:
     """Return the steps that give the variables their first values, and the scope after them."""
     steps = []
     for declaration in declarations:
@@ -83,19 +84,14 @@ def _declaring(scope: Scope, name: syntax.Name, variable: Variable) -> Scope:
     return scope.with_name(word, variable)
 
 
-def _initializer(variable: Variable, default: Expression | None, line: int) -> CompiledStatement:
-    assign, place = variable_target(variable), f" line {line} during statement block local variable initialization"
-    slot, type_ = variable.slot, variable.type
-    first = None if variable.cursor is None else variable.name
-
-    async def initialize(run: Activation) -> None:
-        run.place, run.types[slot], run.values[slot] = place, type_, first
-        if default is not None:
-            await assign(run, *await default.value(run))
-        elif type_.domain is not None:
-            await assign(run, UNKNOWN, None)
-
-    return initialize
+def _initializer(variable: Variable, default: Expression | None, line: int) -> Step:
+    first = variable.type, None if variable.cursor is None else variable.name
+    steps = [Step(lambda writer: writer.source.line(f"t[{variable.slot}], v[{variable.slot}] = {writer.source.bind(first)}"))]
+    if default is not None:
+        steps.append(assigning(variable, default))
+    elif variable.type.domain is not None:
+        steps.append(awaiting(lambda run: variable_target(variable)(run, UNKNOWN, None)))
+    return at_place(f" line {line} during statement block local variable initialization", joined(steps)._replace(size=1))
 
 
 def is_supported(type_: SqlType) -> bool:

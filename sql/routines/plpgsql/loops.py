@@ -1,16 +1,17 @@
 """Compiles loops, EXIT and CONTINUE.
 
-Each kind of loop is an asynchronous generator that assigns the loop's variables, and yields once for each turn.
+A loop's body is a `Piece`, which turns over a range, or over each part of the rows or items that an asynchronous generator yields.
 
 Invariants:
-- Every turn lets the session be cancelled, and other sessions run.
 - Only a part of a large result is Python values at a time.
 """
 
 import math
-from collections.abc import AsyncGenerator, Callable
+import sys
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
-from typing import assert_never
+from functools import partial
+from typing import Any, assert_never
 
 import trio
 
@@ -18,119 +19,112 @@ from dsdb.sql.errors import ArraySubscriptError, DatatypeMismatchError, InvalidP
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.routines.frame import no_query
-from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, CompiledStatement, Jump
+from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Jump
+from dsdb.sql.routines.plpgsql.code import Piece, PieceWriter, Step, joined, jumping
 from dsdb.sql.routines.plpgsql.cursors import bound_opener, cursor_variable, fetch_row
 from dsdb.sql.routines.plpgsql.queries import Expression, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Level, Scope
-from dsdb.sql.routines.plpgsql.variables import is_row_target, nulls_of, reader_of, row_target, scalar_target, variable_target
-from dsdb.sql.types.sql_type import BOOL, INT, RECORD
+from dsdb.sql.routines.plpgsql.variables import Target, is_row_target, nulls_of, read, row_target, scalar_target, variable_target
+from dsdb.sql.types.sql_type import BOOL, INT, RECORD, SqlType
 from dsdb.storage.arrays import firsts_of, lengths_of, make_array
 
-Turns = Callable[[Activation], AsyncGenerator[None, None]]
-CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], CompiledStatement]
+Parts = Callable[[Activation], AsyncGenerator[tuple[SqlType, Sequence[Any]], None]]
+"""Yields the values of a loop's turns in parts, each with their type."""
+CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], Step]
+_AT_HEAD = Step(lambda writer: writer.source.line("run.place = place"), 0)
 
 
-def compile_loop(statement: syntax.Loop, scope: Scope, compile_body: CompileBody) -> CompiledStatement:
+def compile_loop(statement: syntax.Loop, scope: Scope, compile_body: CompileBody) -> Step:
     """Compile any loop."""
-    level = Level(statement.label, is_loop=True)
-    turns, inner = _turns(statement.head, scope.entering(level))
-    body, sets_found = compile_body(statement.body, inner), not isinstance(statement.head, syntax.While)
+    head, next_turn = statement.head, Jump()
+    scope = scope.entering(level := Level(statement.label, next_turn))
 
-    async def loop(run: Activation) -> Jump | None:
-        place, pause, jump, has_turned = run.place, run.frame.pause, None, False
-        async with aclosing(turns(run)) as each_turn:
-            async for _ in each_turn:
-                jump, has_turned = await body(run), True
-                if jump is not None and jump is not level.next_turn:
-                    break
-                run.place, jump = place, None
-                await pause()
-        if sets_found:
-            run.values[FOUND_SLOT] = has_turned
-        return None if jump is level.exit else jump
+    def body_after(first: Step | None, inner: Scope, target: str = "item") -> Piece:
+        body = compile_body(statement.body, inner)
+        return Piece(body if first is None else joined([_AT_HEAD, first, body]), (target, next_turn))
 
-    return loop
-
-
-def _turns(head: syntax.LoopHead, scope: Scope) -> tuple[Turns, Scope]:
-    """Compile the head of a loop.  Also return the scope of its body."""
     match head:
         case syntax.While():
-            return _while(head, scope), scope
+            test = None if head.condition is None else _jump_when(Expression(head.condition, scope), level.exit, "not ")
+            body = body_after(test, scope)
+            return Step(lambda writer: writer.call_piece(body.turn, level.exit, writer.source.bind(range(sys.maxsize))))
         case syntax.OverIntegers():
-            return _over_integers(head, scope)
+            bounds = [Expression(sql, scope) for sql in (head.first, head.last, head.step) if sql is not None]
+            variable = scope.unit.variable(head.name.parts[-1], INT)
+            body = body_after(None, scope.with_name(variable.name, variable), f"v[{variable.slot}]")
+            return _over_integers(bounds, body, level.exit, is_reverse=head.is_reverse)
         case syntax.OverRows():
-            return _over_rows(head, scope), scope
+            parts, assign = _over_rows(head, scope)
         case syntax.OverCursor():
-            return _over_cursor(head, scope)
+            parts, assign, scope = _over_cursor(head, scope)
         case syntax.OverArray():
-            return _over_array(head, scope), scope
+            parts, assign = _over_array(head, scope)
         case _:
             assert_never(head)
+    return _over_parts(parts, body_after(Step(lambda writer: writer.call(assign, "type_", "item")), scope), level.exit)
 
 
-def _while(head: syntax.While, scope: Scope) -> Turns:
-    condition = None if head.condition is None else Expression(head.condition, scope)
+def _over_parts(parts: Parts, body: Piece, end: Jump) -> Step:
+    async def loop(run: Activation) -> Jump | None:
+        jump, has_turned = None, False
+        async with aclosing(parts(run)) as each_part:
+            async for type_, items in each_part:
+                has_turned |= bool(items)
+                if (jump := await body.turn(run, items, type_)) is not None:
+                    break
+        run.values[FOUND_SLOT] = has_turned
+        return jump
 
-    async def turns(run: Activation) -> AsyncGenerator[None, None]:
-        while condition is None or await condition.value_as(run, BOOL):
-            yield
-
-    return turns
+    return Step(lambda writer: writer.call_piece(loop, end))
 
 
-def _over_integers(head: syntax.OverIntegers, scope: Scope) -> tuple[Turns, Scope]:
-    written = {"lower bound": head.first, "upper bound": head.last, "BY value": head.step or syntax.Sql("1", 0)}
-    bounds = {what: Expression(sql, scope) for what, sql in written.items()}
-    variable = scope.unit.variable(head.name.parts[-1], INT)
-
-    async def turns(run: Activation) -> AsyncGenerator[None, None]:
-        numbers = []
-        for what, bound in bounds.items():
-            numbers.append(await bound.value_as(run, INT))
-            if numbers[-1] is None:
-                raise NullNotAllowedError(f"{what} of FOR loop cannot be null")
-        first, last, step = numbers
+def _over_integers(bounds: Sequence[Expression], body: Piece, end: Jump, *, is_reverse: bool) -> Step:
+    async def loop(run: Activation, first: int, last: int, step: int = 1) -> Jump | None:
         if step <= 0:
             raise InvalidParameterError("BY value of FOR loop must be greater than zero")
-        for number in range(first, last - 1, -step) if head.is_reverse else range(first, last + 1, step):
-            run.values[variable.slot] = number
-            yield
+        numbers = range(first, last - 1, -step) if is_reverse else range(first, last + 1, step)
+        jump = await body.turn(run, numbers)
+        run.values[FOUND_SLOT] = bool(numbers)
+        return jump
 
-    return turns, scope.with_name(variable.name, variable)
+    def write(writer: PieceWriter) -> None:
+        terms = []
+        for what, bound in zip(("lower bound", "upper bound", "BY value"), bounds):
+            terms.append(writer.value(bound, INT))
+            refuse = writer.source.bind(partial(NullNotAllowedError, f"{what} of FOR loop cannot be null"), "error")
+            writer.source.line(f"if {terms[-1]} is None: raise {refuse}()")
+        writer.call_piece(loop, end, *terms)
+
+    return Step(write, len(bounds))
 
 
-def _over_rows(head: syntax.OverRows, scope: Scope) -> Turns:
+def _over_rows(head: syntax.OverRows, scope: Scope) -> tuple[Parts, Target]:
     if scope.find(head.targets[0].parts) is None:
         message = "loop variable of loop over rows must be a record variable or list of scalar variables"
         raise SqlSyntaxError(message, position=head.targets[0].offset + 1)
     query, assign = query_of(head.query, scope), row_target(head.targets, scope)
 
-    async def turns(run: Activation) -> AsyncGenerator[None, None]:
+    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]], None]:
         is_empty = True
         async with aclosing(query.parts(run, is_loop=True)) as parts:
             async for part in parts:
                 if part.rows is None:
                     raise no_query(part)
-                type_ = row_type_of_result(part)
-                for row in part.rows:
-                    is_empty = False
-                    await assign(run, type_, row)
-                    yield
+                type_, is_empty = row_type_of_result(part), is_empty and not part.rows
+                yield type_, part.rows
         if is_empty:
             await assign(run, type_, nulls_of(type_))
 
-    return turns
+    return turns, assign
 
 
-def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Turns, Scope]:
+def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Parts, Target, Scope]:
     cursor_slot = cursor_variable(head.cursor, scope).slot
     if cursor_variable(head.cursor, scope).cursor is None:
         raise SqlSyntaxError("cursor FOR loop must use a bound cursor variable", position=head.cursor.offset + 1)
     open_cursor, variable = bound_opener(head.cursor, head.arguments, scope), scope.unit.variable(head.name.parts[-1], RECORD)
-    assign = variable_target(variable)
 
-    async def turns(run: Activation) -> AsyncGenerator[None, None]:
+    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]], None]:
         cursors, earlier_name = run.frame.execution.session.cursors, run.values[cursor_slot]
         name = await open_cursor(run)
         cursor = cursors.find(name)
@@ -139,23 +133,21 @@ def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Turns, Scope]:
         type_ = row_type_of_result(cursor)
         try:
             while (row := await fetch_row(run, cursors.find(name), Way.FORWARD, 1)) is not None:
-                await assign(run, type_, row)
-                yield
+                yield type_, (row,)
         finally:
             run.values[cursor_slot] = earlier_name
             if name in cursors:
                 with trio.CancelScope(shield=True):
                     await cursors.close(name)
 
-    return turns, scope.with_name(variable.name, variable)
+    return turns, variable_target(variable), scope.with_name(variable.name, variable)
 
 
-def _over_array(head: syntax.OverArray, scope: Scope) -> Turns:
+def _over_array(head: syntax.OverArray, scope: Scope) -> tuple[Parts, Target]:
     array, is_single = Expression(head.array, scope), len(head.targets) == 1 and not is_row_target(head.targets, scope)
     assign = scalar_target(head.targets[0], scope) if is_single else row_target(head.targets, scope)
-    read = reader_of(scope.reference(head.targets[0]))
 
-    async def turns(run: Activation) -> AsyncGenerator[None, None]:
+    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]], None]:
         type_, items = await array.value(run)
         if items is None:
             raise NullNotAllowedError("FOREACH expression must not be null")
@@ -164,7 +156,7 @@ def _over_array(head: syntax.OverArray, scope: Scope) -> Turns:
         lengths, firsts = lengths_of(items), firsts_of(items)
         if head.dimensions > len(lengths):
             raise ArraySubscriptError(f"slice dimension ({head.dimensions}) is out of the valid range 0..{len(lengths)}")
-        if (is_single and read(run)[0].is_array) != bool(head.dimensions):
+        if (is_single and read(scope.reference(head.targets[0]), run)[0].is_array) != bool(head.dimensions):
             raise DatatypeMismatchError(
                 "FOREACH ... SLICE loop variable must be of an array type"
                 if head.dimensions
@@ -174,22 +166,23 @@ def _over_array(head: syntax.OverArray, scope: Scope) -> Turns:
             lengths, firsts = lengths[-head.dimensions :], firsts[-head.dimensions :]
             size = math.prod(lengths)
             items = [make_array(items[at : at + size], lengths, firsts) for at in range(0, len(items), size)]
-        for item in items:
-            await assign(run, type_ if head.dimensions else type_.element, item)
-            yield
+        yield type_ if head.dimensions else type_.element, items
 
-    return turns
+    return turns, assign
 
 
-def compile_exit(statement: syntax.Exit, scope: Scope) -> CompiledStatement:
+def compile_exit(statement: syntax.Exit, scope: Scope) -> Step:
     """Compile EXIT or CONTINUE."""
     jump = _jump_of(statement, scope)
-    condition = None if statement.condition is None else Expression(statement.condition, scope)
+    return _jump_when(Expression(statement.condition, scope), jump) if statement.condition else jumping(jump)
 
-    async def leave(run: Activation) -> Jump | None:
-        return jump if condition is None or await condition.value_as(run, BOOL) else None
 
-    return leave
+def _jump_when(condition: Expression, jump: Jump, negation: str = "") -> Step:
+    def write(writer: PieceWriter) -> None:
+        with writer.source.block(f"if {negation}{writer.value(condition, BOOL)}"):
+            writer.jump(jump)
+
+    return Step(write)
 
 
 def _jump_of(statement: syntax.Exit, scope: Scope) -> Jump:

@@ -8,20 +8,24 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
 from functools import lru_cache, partial
+from operator import itemgetter
 from typing import Any, NamedTuple, TypeVar
 
 from dsdb.sql.bind.statements.nested import NestedStatement, for_variables, nested_statements
 from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import CardinalityViolationError, NullNotAllowedError, SqlError, SqlSyntaxError, UndefinedParameterError
 from dsdb.sql.execute.operators.run import ALL
+from dsdb.sql.ir import scalars
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql.activation import Activation, Typed
-from dsdb.sql.routines.plpgsql.scopes import Scope
-from dsdb.sql.routines.plpgsql.variables import Reader, converted, reader_of
+from dsdb.sql.routines.plpgsql.scopes import Reference, Scope
+from dsdb.sql.routines.plpgsql.variables import converted, read
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
-from dsdb.sql.types.sql_type import BOOL, INT, TEXT, SqlType, row_of
+from dsdb.sql.types.sql_type import BOOL, INT, TEXT, UNKNOWN, SqlType, row_of
 
 T = TypeVar("T")
 _SELECT = "SELECT "
@@ -118,8 +122,8 @@ class Query(RowSource):
         self._line: str | None = f'SQL statement "{sql.text}"'
         self._scope = scope
         self._statement: NestedStatement | None = None
-        self._readers: list[Reader] = []
-        self._names: list[str] = []
+        self.references: Sequence[Reference] = ()
+        """Its parameters, once it is parsed."""
         scope.unit.syntax_checks.append(self._check_syntax)
 
     def _is_variable(self, parts: tuple[str, ...]) -> bool:
@@ -130,8 +134,7 @@ class Query(RowSource):
         scope = self._scope
         (statement,) = nested_statements(self._text, is_variable=self._is_variable, conflict=scope.unit.conflict, is_stored=is_stored)
         statement = statement if self._is_cursor else for_variables(statement)
-        self._readers = [reader_of(scope.reference(syntax.Name(parts, 0))) for parts in statement.variables]
-        self._names = [parts[-1] for parts in statement.variables]
+        self.references = [scope.reference(syntax.Name(parts, 0)) for parts in statement.variables]
         self._statement = statement
         return statement
 
@@ -147,8 +150,8 @@ class Query(RowSource):
     async def prepared(self, run: Activation) -> Prepared:
         """Return its statement with the present values."""
         statement = self._statement or await _within(run, self._line, in_time(self._text, self._parse))
-        parameters = [Parameter(*read(run)) for read in self._readers]
-        return Prepared(statement, parameters, self._line, zip(self._names, parameters))
+        parameters = [Parameter(*read(each, run)) for each in self.references]
+        return Prepared(statement, parameters, self._line, zip(map(itemgetter(-1), statement.variables), parameters))
 
 
 class Expression(Query):
@@ -162,13 +165,29 @@ class Expression(Query):
         self._line = line if _QUERY_WORD.search(sql.text) else None
         self._written = assignment or sql.text
         self._what = "query" if assignment is None else "assignment source"
-        self.nowait: Callable[[Activation], Typed | None] = _direct(sql, scope) or self._evaluate_nowait
-        """Returns its value, or None if that needs `value`."""
+        # A variable or a plain constant needs no plan.
+        found = None if sql.name is None else scope.find(sql.name.parts)
+        self._variable = found if found is not None and len(found.fields) <= 1 else None
+        is_integer = sql.text.isascii() and sql.text.isdecimal() and len(sql.text) <= _INT_DIGITS_MAX
+        self._constant = (INT, int(sql.text)) if is_integer else _CONSTANTS.get(sql.text.lower())
+        self.references = () if self._variable is None else (self._variable,)
 
-    def _evaluate_nowait(self, run: Activation) -> Typed | None:
-        if self._statement is None:
-            return None
-        return run.frame.evaluate_nowait(self._statement, [Parameter(*read(run)) for read in self._readers])
+    def scalar(self, frame: Frame, parameters: Sequence[Parameter]) -> tuple[SqlType, Scalar | None]:
+        """Return its type and its bound form for the types of some parameters; None if it has not run yet, or must wait."""
+        if self._variable is not None:
+            return parameters[0].type, scalars.Parameter(1, type=parameters[0].type)
+        if self._constant is not None:
+            return self._constant[0], scalars.constant(self._constant[1], self._constant[0])
+        found = None if self._statement is None else frame.scalar(self._statement, parameters)
+        return (UNKNOWN, None) if found is None else (found.type, found.scalar)
+
+    def nowait(self, run: Activation) -> Typed | None:
+        """Return its value, or None if that needs `wait_value`."""
+        if self._variable is not None:
+            return read(self._variable, run)
+        if self._constant is not None or self._statement is None:
+            return self._constant
+        return run.frame.evaluate_nowait(self._statement, [Parameter(*read(each, run)) for each in self.references])
 
     async def value(self, run: Activation) -> Typed:
         """Return its value."""
@@ -199,15 +218,6 @@ class Expression(Query):
         """Return its value as clients see it."""
         type_, value = await self.value(run)
         return None if value is None else await run.text_of(type_, value)
-
-
-def _direct(sql: syntax.Sql, scope: Scope) -> Reader | None:
-    """Return the function for an expression that is only a variable, or a plain constant."""
-    if sql.name is not None and (found := scope.find(sql.name.parts)) is not None and len(found.fields) <= 1:
-        return reader_of(found)
-    is_integer = sql.text.isascii() and sql.text.isdecimal() and len(sql.text) <= _INT_DIGITS_MAX
-    constant = (INT, int(sql.text)) if is_integer else _CONSTANTS.get(sql.text.lower())
-    return None if constant is None else lambda _: constant
 
 
 def _is_number(parts: tuple[str, ...]) -> bool:

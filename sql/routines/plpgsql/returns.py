@@ -5,7 +5,8 @@ from typing import Any
 
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, RETURN, Activation, CompiledStatement, Jump
+from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, RETURN, Activation, CompiledStatement
+from dsdb.sql.routines.plpgsql.code import Step, awaiting, joined, jumping
 from dsdb.sql.routines.plpgsql.queries import Expression, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Scope, Unit
 from dsdb.sql.routines.plpgsql.variables import converted, nulls_of, opened
@@ -25,7 +26,7 @@ def has_implicit_result(unit: Unit) -> bool:
     return routine.returns_set or routine.is_procedure or bool(unit.outputs) or unit.call.result == VOID
 
 
-def compile_return(statement: syntax.Return, scope: Scope) -> CompiledStatement:
+def compile_return(statement: syntax.Return, scope: Scope) -> Step:
     """Compile RETURN or RETURN NEXT."""
     if statement.is_next:
         return _return_next(statement, scope)
@@ -33,27 +34,21 @@ def compile_return(statement: syntax.Return, scope: Scope) -> CompiledStatement:
     if has_implicit_result(unit):
         if statement.value is not None:
             raise _has_value(unit, statement.value.offset + 1)
-        return _return_nothing
-    expression, result = _value_of(statement, scope), unit.call.result
-    is_trigger, nowait = result == TRIGGER, expression.nowait
+        return jumping(RETURN)
+    result = unit.call.result
+    is_trigger, is_row = result == TRIGGER, result.is_row
 
-    async def return_value(run: Activation) -> Jump:
-        type_, value = nowait(run) or await expression.wait_value(run)
+    async def return_value(run: Activation, type_: SqlType, value: Any) -> None:
         if is_trigger:
             trigger = run.frame.trigger
             run.result = value if trigger is not None and type_ is trigger.row_type else await _trigger_row(run, type_, value)
-        elif not result.is_row:
+        elif not is_row:
             run.place = " while casting return value to function's return type"
-            run.result = await converted(run, value, type_, result)
+            run.result = value if type_ == result else await converted(run, value, type_, result)
         else:
             run.result = await _returned_row(run, type_, value, result, "returned record type does not match expected record type")
-        return RETURN
 
-    return return_value
-
-
-async def _return_nothing(run: Activation) -> Jump:
-    return RETURN
+    return joined([awaiting(return_value, _value_of(statement, scope)), jumping(RETURN)])
 
 
 def _value_of(statement: syntax.Return, scope: Scope) -> Expression:
@@ -115,26 +110,24 @@ def _check_returns_set(statement: syntax.Return | syntax.ReturnQuery, unit: Unit
         raise DatatypeMismatchError(f"cannot use RETURN {what} in a non-SETOF function", position=statement.offset + 1)
 
 
-def _return_next(statement: syntax.Return, scope: Scope) -> CompiledStatement:
+def _return_next(statement: syntax.Return, scope: Scope) -> Step:
     unit, result = scope.unit, scope.unit.call.result
     _check_returns_set(statement, unit, "NEXT")
     if unit.outputs and statement.value is not None:
         message = "RETURN NEXT cannot have a parameter in function with OUT parameters"
         raise DatatypeMismatchError(message, position=statement.value.offset + 1)
-    expression = None if unit.outputs else _value_of(statement, scope)
 
-    async def return_next(run: Activation) -> None:
-        if expression is None:
+    async def return_next(run: Activation, type_: SqlType = UNKNOWN, value: Any = None) -> None:
+        if unit.outputs:
             row = outputs_of(run, unit)
         elif not result.is_row:
-            row = await expression.value_as(run, result)
+            row = await converted(run, value, type_, result)
         else:
-            type_, value = await expression.value(run)
             row = await _returned_row(run, type_, value, result, "wrong record type supplied in RETURN NEXT")
             row = nulls_of(result) if row is None and result.fields is not None else row
         run.result.take([row])
 
-    return return_next
+    return awaiting(return_next) if unit.outputs else awaiting(return_next, _value_of(statement, scope))
 
 
 def compile_return_query(statement: syntax.ReturnQuery, scope: Scope) -> CompiledStatement:

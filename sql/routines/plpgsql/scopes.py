@@ -51,12 +51,12 @@ class Reference(NamedTuple):
 
 
 class Level:
-    """A block, a loop, or the routine itself."""
+    """A block, a loop, or the routine itself.  next_turn: of a loop."""
 
-    def __init__(self, label: str | None, *, is_loop: bool = False) -> None:
+    def __init__(self, label: str | None, next_turn: Jump | None = None) -> None:
         self.label = label
         self.exit = Jump()
-        self.next_turn = Jump() if is_loop else None
+        self.next_turn = next_turn
 
 
 class Unit:

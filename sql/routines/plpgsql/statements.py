@@ -6,6 +6,7 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from functools import reduce
 from typing import assert_never
 
 from dsdb.sql.condition_names import codes_of, condition_error
@@ -14,16 +15,17 @@ from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.frame import is_catchable
 from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns
 from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, Jump
-from dsdb.sql.routines.plpgsql.assignments import compile_assignment
+from dsdb.sql.routines.plpgsql.assignments import assigning, compile_assignment
+from dsdb.sql.routines.plpgsql.code import PIECE_SIZE_MAX, Piece, PieceWriter, Step, apart, at_place, awaiting, in_order, joined, jumping
 from dsdb.sql.routines.plpgsql.declarations import compile_declarations
 from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.scopes import Level, Scope
-from dsdb.sql.routines.plpgsql.variables import variable_target
 from dsdb.sql.session.context.port_failures import finish_error
 from dsdb.sql.types.sql_type import BOOL, TEXT, UNKNOWN
 
 _NOT_OTHERS = (*codes_of("query_canceled"), *codes_of("assert_failure"))
 _STEPS_PER_PAUSE = 10
+_PAUSE = Step(lambda writer: writer.source.line("await run.frame.pause()"), 0)
 _SUBJECT = "__case_subject__"
 _LOOP_TITLES = {
     syntax.OverIntegers: "FOR with integer loop variable",
@@ -32,35 +34,22 @@ _LOOP_TITLES = {
 }
 
 
-def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -> CompiledStatement:
+def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -> Step:
     """Compile statements that run one after the other."""
-    steps: list[tuple[str, CompiledStatement]] = []
+    steps = []
     for statement in statements:
         scope.unit.line = statement.line
         title, step = _compile(statement, scope)
-        steps.append((f" line {statement.line} at {title}", _pausing(step, len(steps))))
-
-    async def run_all(run: Activation) -> Jump | None:
-        for place, step in steps:
-            run.place = place
-            if (jump := await step(run)) is not None:
-                return jump
-        return None
-
-    return run_all
+        steps.append(at_place(f" line {statement.line} at {title}", step if isinstance(step, Step) else awaiting(step)))
+    return _pausing(steps)
 
 
-def _pausing(step: CompiledStatement, number: int) -> CompiledStatement:
-    """Return a step of a list.  In a long list, some first let other tasks run."""
-
-    async def pause_first(run: Activation) -> Jump | None:
-        await run.frame.pause()
-        return await step(run)
-
-    return step if (number + 1) % _STEPS_PER_PAUSE else pause_first
+def _pausing(steps: Sequence[Step]) -> Step:
+    """Return the step that runs others.  In a long list, some first let other tasks run."""
+    return in_order([step if number % _STEPS_PER_PAUSE else joined([_PAUSE, step]) for number, step in enumerate(steps, start=1)])
 
 
-def _compile(statement: syntax.Statement, scope: Scope) -> tuple[str, CompiledStatement]:
+def _compile(statement: syntax.Statement, scope: Scope) -> tuple[str, Step | CompiledStatement]:
     """Compile a statement.  Also return its name for the contexts of errors."""
     match statement:
         case syntax.Block():
@@ -109,24 +98,13 @@ def _title_of_loop(head: syntax.LoopHead) -> str:
     return _LOOP_TITLES[type(head)]
 
 
-def compile_block(block: syntax.Block, scope: Scope) -> CompiledStatement:
+def compile_block(block: syntax.Block, scope: Scope) -> Step:
     """Compile a block."""
     level = Level(block.label)
     initializers, inner = compile_declarations(block.declarations, scope.entering(level))
-    initializers = [_pausing(step, number) for number, step in enumerate(initializers)]
     body = compile_statements(block.body, inner)
-    if block.handlers:
-        body = _with_handlers(body, block.handlers, inner)
-    if not initializers and block.label is None:
-        return body
-
-    async def run_block(run: Activation) -> Jump | None:
-        for initialize in initializers:
-            await initialize(run)
-        jump = await body(run)
-        return None if jump is level.exit else jump
-
-    return run_block
+    whole = in_order([_pausing(initializers), _with_handlers(Piece(body), block.handlers, inner) if block.handlers else body])
+    return whole._replace(size=whole.size + 1) if block.label is None else apart(whole, level.exit)
 
 
 def _matches(codes: Sequence[str], sqlstate: str) -> bool:
@@ -134,15 +112,15 @@ def _matches(codes: Sequence[str], sqlstate: str) -> bool:
     return is_other or sqlstate in codes or f"{sqlstate[:2]}000" in codes
 
 
-def _with_handlers(body: CompiledStatement, handlers: Sequence[syntax.Handler], scope: Scope) -> CompiledStatement:
+def _with_handlers(body: Piece, handlers: Sequence[syntax.Handler], scope: Scope) -> Step:
     state, message = [scope.unit.variable(name, TEXT, is_constant=True) for name in ("sqlstate", "sqlerrm")]
     scope = scope.with_name(state.name, state).with_name(message.name, message)
-    compiled = [(handler.codes, compile_statements(handler.body, scope)) for handler in handlers]
+    compiled = [(handler.codes, Piece(compile_statements(handler.body, scope))) for handler in handlers]
 
     async def run_guarded(run: Activation) -> Jump | None:
         try:
             async with run.frame.subtransaction():
-                return await body(run)
+                return await body.run(run)
         except SqlError as error:
             handle = next((step for codes, step in compiled if _matches(codes, error.sqlstate)), None)
             if handle is None or not is_catchable(error):
@@ -153,31 +131,40 @@ def _with_handlers(body: CompiledStatement, handlers: Sequence[syntax.Handler], 
             outer_error, run.error = run.error, error.with_traceback(None)
             run.values[state.slot], run.values[message.slot] = error.sqlstate, error.message
         try:
-            return await handle(run)
+            return await handle.run(run)
         finally:
             run.error = outer_error
 
-    return run_guarded
+    return Step(lambda writer: writer.call_piece(run_guarded, None))
 
 
-def _compile_choice(statement: syntax.Choice, scope: Scope) -> CompiledStatement:
-    conditions, inner = [branch.condition for branch in statement.branches], scope
-    subject = None if statement.subject is None else Expression(statement.subject, scope)
-    if subject is not None:
-        variable = scope.unit.variable(_SUBJECT, UNKNOWN, is_flexible=True)
-        assign, inner, prefix = variable_target(variable), scope.with_name(_SUBJECT, variable), f"{_SUBJECT} IN ("
+def _compile_choice(statement: syntax.Choice, scope: Scope) -> Step:
+    conditions, inner, first = [branch.condition for branch in statement.branches], scope, []
+    if statement.subject is not None:
+        variable, prefix = scope.unit.variable(_SUBJECT, UNKNOWN, is_flexible=True), f"{_SUBJECT} IN ("
+        first, inner = [assigning(variable, Expression(statement.subject, scope))], scope.with_name(_SUBJECT, variable)
         conditions = [syntax.Sql(f"{prefix}{values.text})", values.offset - len(prefix)) for values in conditions]
     branches = [(Expression(sql, inner), compile_statements(branch.body, scope)) for sql, branch in zip(conditions, statement.branches)]
-    otherwise = None if statement.otherwise is None else compile_statements(statement.otherwise, scope)
+    last = compile_statements(statement.otherwise or (), scope)
+    if statement.otherwise is None and statement.is_case:
+        last = awaiting(_case_not_found)
+    if sum([body.size + 1 for _, body in branches]) + len(first) + last.size <= PIECE_SIZE_MAX:
+        return joined([*first, reduce(_branching, reversed(branches), last)])
+    # Many or long branches follow each other in pieces, and the chosen one jumps over the others.
+    end = Jump()
+    steps = [_branching(joined([]), (condition, joined([body, jumping(end)]))) for condition, body in branches]
+    return apart(in_order([*first, *steps, last]), end)
 
-    async def choose(run: Activation) -> Jump | None:
-        if subject is not None:
-            await assign(run, *await subject.value(run))
-        for condition, body in branches:
-            if await condition.value_as(run, BOOL):
-                return await body(run)
-        if otherwise is None and statement.is_case:
-            raise condition_error("case_not_found", "case not found", hint="CASE statement is missing ELSE part.")
-        return None if otherwise is None else await otherwise(run)
 
-    return choose
+def _branching(otherwise: Step, branch: tuple[Expression, Step]) -> Step:
+    def write(writer: PieceWriter) -> None:
+        with writer.source.block(f"if {writer.value(branch[0], BOOL)}"):
+            branch[1].write(writer)
+        with writer.source.block("else"):
+            otherwise.write(writer)
+
+    return Step(write, 1 + branch[1].size + otherwise.size)
+
+
+async def _case_not_found(run: Activation) -> None:
+    raise condition_error("case_not_found", "case not found", hint="CASE statement is missing ELSE part.")

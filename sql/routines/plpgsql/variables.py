@@ -16,45 +16,37 @@ from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import SIZED, Activation, Typed
 from dsdb.sql.routines.plpgsql.scopes import Reference, Scope, Variable
 from dsdb.sql.types.record_format import described_row, self_describer
-from dsdb.sql.types.sql_type import RECORD, UNKNOWN, RowFields, SqlType
+from dsdb.sql.types.sql_type import RECORD, UNKNOWN, SqlType
 
 FIELDS_MAX = 5_000
 """Fields of a record.  A loop could double them with each turn."""
 
-Reader = Callable[[Activation], Typed]
 Target = Callable[[Activation, SqlType, Any], Awaitable[None]]
 """Converts a value of some type, and stores it."""
 
 
-def fields_of(run: Activation, variable: Variable) -> RowFields:
-    """Return the present fields of a variable that is a row.  Raises ObjectNotInStateError."""
-    fields = run.types[variable.slot].fields
-    if fields is None:
-        detail = "The tuple structure of a not-yet-assigned record is indeterminate."
-        raise ObjectNotInStateError(f'record "{variable.name}" is not assigned yet', detail=detail)
-    return fields
-
-
-def _no_field(variable: Variable, name: str) -> UndefinedColumnError:
-    return UndefinedColumnError(f'record "{variable.name}" has no field "{name}"')
-
-
-def reader_of(reference: Reference) -> Reader:
-    """Return the function that reads a variable, or one of its fields."""
-    variable, slot = reference.variable, reference.variable.slot
+def place_of(type_: SqlType, reference: Reference) -> tuple[SqlType, int | None]:
+    """Return the type of a reference to a variable that has some type, and the position of its field if it names one.  Raises SqlErrors."""
     if reference.fields in ((), ("*",)):
-        return lambda run: (run.types[slot], run.values[slot])
-    name = reference.fields[0]
+        return type_, None
+    if type_.fields is None:
+        detail = "The tuple structure of a not-yet-assigned record is indeterminate."
+        raise ObjectNotInStateError(f'record "{reference.variable.name}" is not assigned yet', detail=detail)
+    try:
+        at = type_.fields.names.index(reference.fields[0])
+    except ValueError:
+        raise UndefinedColumnError(f'record "{reference.variable.name}" has no field "{reference.fields[0]}"') from None
+    return type_.fields.types[at], at
 
-    def read_field(run: Activation) -> Typed:
-        fields, row = run.types[slot].fields or fields_of(run, variable), run.values[slot]
-        try:
-            at = fields.names.index(name)
-        except ValueError:
-            raise _no_field(variable, name) from None
-        return fields.types[at], None if row is None else row[at]
 
-    return read_field
+def read(reference: Reference, run: Activation) -> Typed:
+    """Return the value of a variable, or of one of its fields."""
+    slot = reference.variable.slot
+    type_, value = run.types[slot], run.values[slot]
+    if not reference.fields:
+        return type_, value
+    type_, at = place_of(type_, reference)
+    return type_, value if at is None or value is None else value[at]
 
 
 def opened(type_: SqlType, value: Any) -> Typed:
@@ -123,21 +115,18 @@ def variable_target(variable: Variable) -> Target:
     return assign
 
 
-def _field_target(variable: Variable, name: str) -> Target:
-    slot = variable.slot
+def _field_target(reference: Reference) -> Target:
+    slot = reference.variable.slot
 
     async def assign_field(run: Activation, type_: SqlType, value: Any) -> None:
         row_type = run.types[slot]
-        fields = row_type.fields or fields_of(run, variable)
-        try:
-            at = fields.names.index(name)
-        except ValueError:
-            raise _no_field(variable, name) from None
-        if type_ != fields.types[at]:
-            value = await converted(run, value, type_, fields.types[at])
+        wanted, at = place_of(row_type, reference)
+        assert at is not None, "no target ends with a star"
+        if type_ != wanted:
+            value = await converted(run, value, type_, wanted)
         if type(value) in SIZED:
             run.count_memory((slot, at), value)
-        row = list(run.values[slot] or (None,) * len(fields.names))
+        row = list[Any](run.values[slot] or nulls_of(row_type))
         row[at] = value
         run.values[slot] = tuple(row) if row_type.domain is None else await run.frame.convert(tuple(row), row_type.base, row_type)
 
@@ -146,7 +135,7 @@ def _field_target(variable: Variable, name: str) -> Target:
 
 def reference_target(reference: Reference) -> Target:
     """Return the function that assigns a variable, or one of its fields."""
-    return _field_target(reference.variable, reference.fields[0]) if reference.fields else variable_target(reference.variable)
+    return _field_target(reference) if reference.fields else variable_target(reference.variable)
 
 
 def _assignable(name: syntax.Name, scope: Scope) -> Reference:

@@ -20,7 +20,7 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.statements.nested import NestedStatement
+from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineCall
@@ -348,8 +348,8 @@ class NestedRunner(Protocol[F]):
     async def cursor(self, frame: F, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
         """See `Frame.cursor`."""
 
-    def evaluate_nowait(self, frame: F, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
-        """See `Frame.evaluate_nowait`."""
+    def scalar(self, frame: F, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
+        """See `Frame.scalar`."""
 
 
 class BackupService(Protocol):

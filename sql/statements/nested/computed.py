@@ -10,14 +10,14 @@ Invariants:
 
 from collections.abc import AsyncGenerator, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from typing import Any, NamedTuple, cast
+from typing import Any, ClassVar, NamedTuple, cast
 
-from dsdb.sql.bind.context.binder import Compiled, StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.bound_statement import bind_statement
-from dsdb.sql.bind.statements.nested import NestedStatement
+from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
@@ -40,7 +40,7 @@ from dsdb.sql.session.state.result import Notice, Parameter, Result, type_of_par
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 from dsdb.storage.datum import Datum
 
@@ -65,11 +65,11 @@ class _Work(Meter):
 
 
 class _Plan(NamedTuple):
-    """A query.  scalar: the fast path for the value of `SELECT expression`."""
+    """A query.  scalar: for the value of `SELECT expression`."""
 
     columns: tuple[ResultColumn, ...]
     produce: Producer
-    scalar: Compiled | None
+    scalar: CachedScalar
 
 
 class _Function:
@@ -108,7 +108,9 @@ class _Function:
             root = root.source if isinstance(root, Snapshot) else root
             if any(isinstance(each, EngineQuery | EngineStep) for each in walk_plan(root)):
                 raise _cannot_wait(self.call.routine)
-            self._plans[key] = _Plan(query.columns, compile_operator(root), compile_single_value(query))
+            compute, type_ = compile_single_value(query), query.columns[0].type if query.columns else UNKNOWN
+            scalar = CachedScalar(key, type_, None if compute is None else query.only_value, compute, lambda *_: ())
+            self._plans[key] = _Plan(query.columns, compile_operator(root), scalar)
         return self._plans[key]
 
 
@@ -180,6 +182,9 @@ class _Computation:
 class _Frame(Frame):
     """The frame of a `_Computation`."""
 
+    work_max: ClassVar[int] = 0
+    """It counts each turn at once, so a call fails at the same step however its body is compiled."""
+
     @property
     def store_rows(self) -> None:
         return None
@@ -198,13 +203,16 @@ class _Frame(Frame):
 
     def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
         plan, values = self._computation.plan(statement, parameters)
-        return None if plan.scalar is None else (plan.columns[0].type, plan.scalar((), values))
+        return None if plan.scalar.compute is None else (plan.scalar.type, plan.scalar.compute((), values))
 
-    async def evaluate(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum]:
-        if (found := self.evaluate_nowait(statement, parameters)) is not None:
-            return found
-        result = await self.run(statement, parameters, 1)
-        return result.columns[0].type, result.rows[0][0] if result.rows else None
+    def context(self) -> None:
+        return None
+
+    def values_in(self, context: object) -> Sequence[Datum]:
+        return self._computation.last
+
+    def scalar(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
+        return self._computation.plan(statement, parameters)[0].scalar
 
     def subtransaction(self) -> AbstractAsyncContextManager[None]:
         return nullcontext()
@@ -212,8 +220,8 @@ class _Frame(Frame):
     def notice(self, notice: Notice) -> None:
         """Drop a notice."""
 
-    async def pause(self) -> None:
-        self._computation.work.spend(1)
+    async def pause(self, turns: int = 1) -> None:
+        self._computation.work.spend(turns)
 
 
 def compile_call(call: RoutineCall, catalog: Catalog, session: Session | None) -> Compute:

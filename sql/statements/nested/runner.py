@@ -44,7 +44,7 @@ from dsdb.sql.session.context.catalog_moves import check_found
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
 from dsdb.sql.session.context.port_failures import finish_error, to_sql_error
 from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables
-from dsdb.sql.session.state.attempt import PAUSE_COST, Pace
+from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
 from dsdb.sql.statements.audit import note_failure, note_statement
@@ -54,17 +54,12 @@ from dsdb.sql.statements.prepared import CALLS, resolve_execute
 from dsdb.sql.statements.table_use import checked_reads, enter_tables, finish_statement
 from dsdb.sql.statements.transactions.block_attempts import RUNS_MAX
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import UNKNOWN, SqlType
-from dsdb.storage.arrays import ShapedArray
-from dsdb.storage.datum import Datum
+from dsdb.sql.types.sql_type import UNKNOWN
 
 STATEMENT_WORK = 125
 """The work of a statement, as `Pace` counts it."""
 PLANNING_WORK = 50
 """The work of finding or making the plan of an expression."""
-INLINE_ITEMS_MAX = 20_000
-"""Items of the arrays of an expression that is evaluated on the event loop.  Printing them takes some 10 ms."""
-ITEMS_PER_WORK = 20
 LOOP_ROWS = (10, 50)
 """Rows that a loop computes first, and then at a time, as in PostgreSQL.  One that may commit takes one at a time."""
 
@@ -79,40 +74,26 @@ class NestedStatements:
 
     def __init__(self, planner: StatementPlanner) -> None:
         self._planner = planner
+        self._identity = object()
+        """Stands for the node in caches that the nodes of a process share."""
 
-    def evaluate_nowait(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
-        """See `Frame.evaluate_nowait`."""
-        execution = frame.execution
-        session, catalog, known = execution.session, (execution.outermost or execution).catalog, statement.last_scalar
-        is_seeded = session.random_values is not None
-        context = (catalog.version, session.temporary.number, session.database, is_seeded, *map(type_of_parameter, parameters))
-        try:
-            if known is None or known.settings is not session.settings.identity or known.context != context:
-                known = statement.last_scalar = self._scalar(frame, statement, parameters, context)
-            if known.compute is None:
-                return None
-            values = known.values(parameters, session.statement_values())
-            if are_heavy(values) and not _take_long_arrays(values, frame.execution.attempt):
-                return None
-            return known.type, known.compute((), values)
-        except SqlError as error:
-            error.position = None
-            raise
-
-    def _scalar(
-        self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], context: tuple[object, ...]
-    ) -> CachedScalar:
-        session = frame.execution.session
+    def scalar(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
+        """See `Frame.scalar`."""
+        session, known = frame.execution.session, statement.last_scalar
+        key = (self._identity, frame.context(), *map(type_of_parameter, parameters))
+        if known is not None and known.key == key:
+            return known
         frame.execution.attempt.work += PLANNING_WORK
         inputs, session.inputs = session.inputs, frame.inputs
         try:
             cached = self._planner.plan(session, statement.parsed, parameters, frame.execution.root.catalog)
         finally:
             session.inputs = inputs
-        plan = cached.plan
-        if type(plan) is not QueryPlan or plan.scalar is None:
-            return CachedScalar(session.settings.identity, context, UNKNOWN, None, lambda *_: ())
-        return CachedScalar(session.settings.identity, context, plan.columns[0].type, plan.scalar, cached.values)
+        plan, known = cached.plan, CachedScalar(key, UNKNOWN, None, None, lambda *_: ())
+        if type(plan) is QueryPlan and plan.scalar is not None:
+            known = CachedScalar(key, plan.columns[0].type, None if cached.converts else plan.query.only_value, plan.scalar, cached.values)
+        statement.last_scalar = known
+        return known
 
     async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
         """See `Frame.run`."""
@@ -231,15 +212,6 @@ class NestedStatements:
 @cache
 def _empty_query() -> ParsedStatement:
     return nested_statements("SELECT", is_variable=lambda parts: False)[0].parsed
-
-
-def _take_long_arrays(values: Sequence[Datum], pace: Pace) -> bool:
-    """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
-    items = sum([len(value) for value in values if isinstance(value, tuple | ShapedArray)])
-    if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if not isinstance(value, tuple | ShapedArray)]):
-        return False
-    pace.work += items // ITEMS_PER_WORK
-    return True
 
 
 async def _batches_of(found: pa.Table) -> AsyncIterator[pa.RecordBatch]:
