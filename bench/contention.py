@@ -4,6 +4,7 @@ Eight clients, spread over three nodes, run pgbench's default transaction at sca
 in both isolation modes, in turns with one PostgreSQL at READ COMMITTED.  Failed transactions are counted by SQLSTATE.
 
 Goals: no 40001 in `postgres` mode, and none in pgbench in `strict` mode.  The exit code is 1 if one is missed.
+All nodes together should need at most 4 times PostgreSQL's processor time for a transaction of pgbench.
 """
 
 import itertools
@@ -21,6 +22,7 @@ from typing import NamedTuple
 import click
 
 from bench.everyday import tools
+from bench.machine import read_machine
 from bench.sides.dsdb_cluster import DsdbSide
 from bench.sides.port import SideMissing, end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
@@ -77,8 +79,8 @@ def total(tallies: Sequence[Tally]) -> Tally:
     return Tally(sum(each.committed for each in tallies), sum((each.failed for each in tallies), Counter[str]()))
 
 
-def start(stack: ExitStack, directory: Path, against: str | None) -> tuple[dict[str, list[str]], list[DsdbSide]]:
-    """Start the servers.  Return the URLs of each database, and the clusters."""
+def start(stack: ExitStack, directory: Path, against: str | None) -> tuple[dict[str, list[str]], list[DsdbSide], PostgresSide]:
+    """Start the servers.  Return the URLs of each database, the clusters, and PostgreSQL."""
     postgres = PostgresSide(directory, kv_rows=0, wide_rows=0)
     ours, *others = clusters = [DsdbSide(directory, kv_rows=0, wide_rows=0, commit=commit) for commit in dict.fromkeys([None, against])]
     for side in (postgres, *clusters):
@@ -91,7 +93,7 @@ def start(stack: ExitStack, directory: Path, against: str | None) -> tuple[dict[
     for mode in MODES:
         tools.execute(urls(ours, "defaultdb")[0], [f"CREATE DATABASE in_{mode}", f"ALTER DATABASE in_{mode} SET isolation_mode = '{mode}'"])
     found = {name: urls(ours, f"in_{mode}") for mode, name in MODES.items()} | {postgres.name: [postgres.address]}
-    return found | {other.name: urls(other, "defaultdb") for other in others}, clusters
+    return found | {other.name: urls(other, "defaultdb") for other in others}, clusters, postgres
 
 
 def describe(slices: Mapping[str, Sequence[Tally]], name: str, seconds: int) -> tuple[str, str]:
@@ -123,7 +125,8 @@ def main(against: str | None, only: str | None, clients: int, seconds: int, turn
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
             directory.chmod(0o755)  # PostgreSQL runs as another user
             (script := directory / "read_write.lua").write_text(SYSBENCH_SCRIPT)
-            databases, clusters = start(stack, directory, against)
+            databases, clusters, postgres = start(stack, directory, against)
+            servers = {side.name: side.servers() for side in (postgres, *clusters)} | dict.fromkeys(MODES.values(), clusters[0].servers())
             for program in programs:
                 for name, urls in databases.items():
                     tools.prepare(program, urls[0], is_other_commit=name == against)
@@ -132,11 +135,16 @@ def main(against: str | None, only: str | None, clients: int, seconds: int, turn
                 for urls in databases.values():
                     run_slice(program, urls, clients, WARM_UP_S, script)
                 slices: dict[str, list[Tally]] = {name: [] for name in databases}
+                cpu_s = dict.fromkeys(databases, 0.0)
                 for _, (name, urls) in itertools.product(range(turns), databases.items()):
+                    cpu_s[name] -= read_machine().tree_cpu_s(servers[name])
                     slices[name].append(run_slice(program, urls, clients, seconds, script))
+                    cpu_s[name] += read_machine().tree_cpu_s(servers[name])
+                cpu_ms = {name: 1000 * cpu_s[name] / max(total(slices[name]).committed, 1) for name in databases}
                 for name in databases:
                     value, compared = describe(slices, name, seconds)
-                    click.echo(f"{PROGRAMS[program]}, {name}: {value}; {compared}")
+                    each = f"{cpu_ms[name]:.2f} ms of processor time each, {cpu_ms[name] / cpu_ms[postgres.name]:.1f} times PostgreSQL's"
+                    click.echo(f"{PROGRAMS[program]}, {name}: {value}; {compared}; {each}")
                     if name in MODES.values() and clients == CLIENTS and seconds >= SECONDS and turns >= TURNS:
                         keep(f"{PROGRAMS[program]}, {clients} clients, {name}", value, compared)
                 without_conflicts = MODES.values() if program == "pgbench" else [MODES["postgres"]]

@@ -1,6 +1,7 @@
 """`python -m bench.tpcc`: TPC-C with foreign keys on three nodes in `postgres` mode, in turns with one PostgreSQL.
 
-Goal: GOAL of PostgreSQL's rate.  The exit code is 1 if the tables of either database are inconsistent afterwards.
+Goals: GOAL of PostgreSQL's rate, and at most CPU_GOAL times its processor time for a transaction, summed over all nodes.
+The exit code is 1 if the tables of either database are inconsistent afterwards.
 """
 
 import statistics
@@ -12,6 +13,7 @@ from pathlib import Path
 import click
 
 from bench.everyday.tools import execute
+from bench.machine import read_machine
 from bench.scale_out import counts
 from bench.scale_out.clients import Clients, check
 from bench.scale_out.load import COMMITTED, StatementError
@@ -21,7 +23,7 @@ from bench.sides.port import SideMissing, end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from bench.table import keep
 
-GOAL = 0.25
+GOAL, CPU_GOAL = 0.25, 4
 NODES, WAREHOUSES, CLIENTS, SCALE, SECONDS, TURNS = 3, 2, 8, 0.1, 5, 3
 
 
@@ -33,7 +35,7 @@ NODES, WAREHOUSES, CLIENTS, SCALE, SECONDS, TURNS = 3, 2, 8, 0.1, 5, 3
 def main(scale: float, seconds: int, turns: int, profile: Path | None) -> None:
     """Compare the rates of eight clients on two warehouses."""
     end_servers_on_sigterm()
-    load, rates = tpcc(WAREHOUSES, scale), []
+    load, rates, their_count, their_cpu_s = tpcc(WAREHOUSES, scale), [], 0, 0.0
     try:
         with ExitStack() as stack:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
@@ -45,8 +47,11 @@ def main(scale: float, seconds: int, turns: int, profile: Path | None) -> None:
             theirs.run_count(load.warm_up * NODES)
             ours = Side(stack, load, start_cluster(stack, directory, load, NODES, is_by_hand=False), CLIENTS)
             for _ in range(turns):
-                began = time.monotonic()
-                rates.append((theirs.run_for(seconds)[COMMITTED] / (time.monotonic() - began), ours.measure(seconds)))
+                cpu_s, began = read_machine().tree_cpu_s(postgres.servers()), time.monotonic()
+                committed, elapsed_s = theirs.run_for(seconds)[COMMITTED], time.monotonic() - began
+                their_count += committed
+                their_cpu_s += read_machine().tree_cpu_s(postgres.servers()) - cpu_s
+                rates.append((committed / elapsed_s, ours.measure(seconds)))
             if profile is not None:
                 ours.profile(profile, seconds * turns)
             for url in (postgres.address, url_of(ours.nodes[0])):
@@ -55,6 +60,8 @@ def main(scale: float, seconds: int, turns: int, profile: Path | None) -> None:
         raise click.ClickException(str(error)) from error
     ratio, (their_rate, our_rate) = statistics.median(own / other for other, own in rates), map(statistics.median, zip(*rates))
     click.echo(f"{our_rate:,.0f} transactions a second: {ratio:.2f} of PostgreSQL's {their_rate:,.0f}; goal {GOAL}")
+    our_ms, their_ms = sum(ours.cpu_us()) / 1000, 1000 * their_cpu_s / their_count
+    click.echo(f"{our_ms:.2f} ms of processor time each: {our_ms / their_ms:.1f} times PostgreSQL's {their_ms:.2f} ms; goal {CPU_GOAL}")
     click.echo(f"  cluster       {ours.summary()}\n{counts.describe(ours.counts, ours.outcomes[COMMITTED])}")
     if scale == SCALE and seconds >= SECONDS and turns >= TURNS:
         keep(f"TPC-C, {WAREHOUSES} warehouses, {CLIENTS} clients", f"{our_rate:,.0f}/s", f"{ratio:.2f}× postgres, goal {GOAL}×")

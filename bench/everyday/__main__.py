@@ -6,8 +6,8 @@ An operation is one call of an ORM: mostly one statement, else several or a tran
 parameters, as SQLAlchemy does, and as literals in the text, as Django does.  Then pgbench and sysbench run, and at last the
 ordinary statements on skewed tables (`--only skewed`), which need an optimiser that sees values.
 
-Goals: a geometric mean of at most 6 times PostgreSQL's latency, none above 15, and with literals at most 1.3 times the time.
-On the skewed tables, a geometric mean of at most 4.
+Goals: a geometric mean of at most 2.5 times PostgreSQL's latency, none above 8, and with literals at most 1.3 times the time.
+With `--only "pgbench -S" --clients 8 --nodes 1`, half of PostgreSQL's rate.
 """
 
 import itertools
@@ -27,7 +27,7 @@ import psycopg
 from bench.everyday import ordinary, recording, report, shop, tools
 from bench.everyday.replay import OURS, REFERENCE, WARM_UP, Measured, Run, measure
 from bench.everyday.skewed import ROWS_MIN, Skewed
-from bench.sides.dsdb_cluster import SYSTEM_RANGE, DsdbSide
+from bench.sides.dsdb_cluster import NODES, SYSTEM_RANGE, DsdbSide
 from bench.sides.port import SideMissing, end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from bench.table import keep
@@ -49,6 +49,7 @@ NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES]
 @click.option("--seconds", type=click.IntRange(min=1), default=SECONDS, show_default=True, help="Length of a tool's slice.")
 @click.option("--turns", type=click.IntRange(min=1), default=TURNS, show_default=True, help="Slices of each database.")
 @click.option("--clients", type=click.IntRange(min=1), default=1, show_default=True, help="Clients of the tools' read-only loads.")
+@click.option("--nodes", type=click.IntRange(min=1), default=NODES, show_default=True)
 @click.option("--elsewhere", is_flag=True, help="Connect to a node that does not issue the timestamps.")
 @click.option("--show", is_flag=True, help="Print the statements of each operation, and dsdb's plans.")
 def main(
@@ -62,6 +63,7 @@ def main(
     seconds: int,
     turns: int,
     clients: int,
+    nodes: int,
     elsewhere: bool,
     show: bool,
 ) -> None:
@@ -71,7 +73,7 @@ def main(
         raise click.BadParameter(f"nothing has such a name; the names are: {'; '.join(NAMES)}", param_hint="--only")
     end_servers_on_sigterm()
     with ExitStack() as stack:
-        databases = Databases(stack, against, is_elsewhere=elsewhere)
+        databases = Databases(stack, against, is_elsewhere=elsewhere, nodes=nodes)
         timing = Timing(runs, turns, show)
         figures = orm_operations(databases, [name for name in names if name in recording.NAMES], shop.sizes_of(scale), timing)
         figures += loads(databases, [name for name in names if name in tools.LOADS], seconds, turns, clients)
@@ -79,7 +81,7 @@ def main(
     click.echo("".join(f"\n{name}: {value}; {compared}" for name, value, compared in [*figures, *skewed]))
     if databases.has_failed:
         raise click.ClickException("dsdb has failed, as printed above")
-    if not elsewhere and runs >= RUNS and turns >= TURNS:
+    if not elsewhere and nodes == NODES and runs >= RUNS and turns >= TURNS:
         kept = figures if not only and scale == 1 and seconds >= SECONDS else []
         for figure in kept + (skewed if set(ordinary.NAMES) <= set(names) and rows in SKEWED_ROWS and not no_analyze else []):
             keep(*figure)
@@ -96,11 +98,13 @@ class Timing(NamedTuple):
 class Databases:
     """PostgreSQL, dsdb, and perhaps another commit of it, until a stack is closed."""
 
-    def __init__(self, stack: ExitStack, against: str | None, *, is_elsewhere: bool) -> None:
+    def __init__(self, stack: ExitStack, against: str | None, *, is_elsewhere: bool, nodes: int = NODES) -> None:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
         directory.chmod(0o755)  # PostgreSQL runs as another user
         self.postgres = PostgresSide(directory, kv_rows=0, wide_rows=0)
-        self.clusters = [DsdbSide(directory, kv_rows=0, wide_rows=0, commit=commit) for commit in dict.fromkeys([None, against])]
+        self.clusters = [
+            DsdbSide(directory, kv_rows=0, wide_rows=0, commit=commit, nodes=nodes) for commit in dict.fromkeys([None, against])
+        ]
         self.peers = [cluster.name for cluster in self.clusters[1:]]
         self._is_elsewhere = is_elsewhere
         self.has_failed = False
@@ -157,7 +161,7 @@ def ordinary_statements(databases: Databases, names: Sequence[str], rows: int, t
     click.echo(f"\n{rows:,} events, {sum(data.sizes.values()):,} rows in all, loaded in {time.monotonic() - begun:.0f} s\n")
     runs = {name: ordinary.runs(name, data, 2 * (WARM_UP + timing.runs)) for name in names}
     measured = _measured(databases, runs, list(data.sizes), timing)
-    return list(report.ratio_figures(f"statements on {rows:,} skewed rows", measured, databases.peers, report.SKEWED_MEAN_GOAL))
+    return list(report.ratio_figures(f"statements on {rows:,} skewed rows", measured, databases.peers))
 
 
 def _measured(databases: Databases, runs: Mapping[str, Sequence[Run]], tables: Sequence[str], timing: Timing) -> list[Measured]:

@@ -33,13 +33,15 @@ _TABLES = {
 class DsdbSide:
     """A cluster whose stores are below a directory."""
 
-    def __init__(self, directory: Path, *, kv_rows: int, wide_rows: int, http: bool = False, commit: str | None = None) -> None:
+    def __init__(
+        self, directory: Path, *, kv_rows: int, wide_rows: int, http: bool = False, commit: str | None = None, nodes: int = NODES
+    ) -> None:
         """commit: run the nodes of another commit, as a peer.  Its clients use this driver."""
         self.name = commit or "dsdb"
         self._commit = commit
         self._directory = directory / self.name.replace("/", "-")
         self._kv_rows, self._wide_rows = kv_rows, wide_rows
-        self._http = http
+        self._http, self._nodes = http, nodes
         self._cluster: ProcessCluster | None = None
         self._prepared: set[str] = set()
         self._founded = 0
@@ -58,14 +60,14 @@ class DsdbSide:
         return self._cluster.url
 
     def start(self) -> None:
-        """Start a cluster and wait until every range has three replicas."""
+        """Start a cluster and wait until every range has its replicas."""
         self._directory.mkdir(parents=True)
         launcher: tuple[str, ...] = LAUNCHER
         if self._commit is not None:
             # -P keeps the current directory out of the path.
             launcher = ("env", f"PYTHONPATH={check_out(self._commit, self._directory / 'tree')}", LAUNCHER[0], "-P", *LAUNCHER[1:])
-        self._cluster = ProcessCluster(self._directory, nodes=NODES, http=self._http, launcher=launcher)
-        self._cluster.wait_replicated(NODES)
+        self._cluster = ProcessCluster(self._directory, nodes=self._nodes, http=self._http, launcher=launcher)
+        self._cluster.wait_replicated(NODES if self._nodes >= NODES else 1)
 
     def servers(self) -> list[int]:
         """Return the nodes' process ids."""
