@@ -40,6 +40,7 @@ from dsdb.env import Address, memory_bytes, parse_address
 from dsdb.env.clock import LoopClock
 from dsdb.env.control_groups import usable_cores
 from dsdb.env.garbage_collector import COLLECTOR
+from dsdb.env.huge_pages import collapse_while_busy
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
 from dsdb.node.cluster.founding import WAITS
@@ -471,6 +472,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) 
         eviction_listeners.append(COLLECTOR.note_evicted)
         nursery.start_soon(COLLECTOR.run)
         nursery.start_soon(release_after_growth)
+        nursery.start_soon(collapse_while_busy)
         if member is None:
             _announce(config, node.address, node.http_address, Serves(node.node_id, node.has_founded, node.replaces), is_logged=True)
         else:

@@ -1,0 +1,86 @@
+"""Moves the densely used parts of a busy node's heap into huge pages, where Linux offers them.
+
+A statement touches thousands of small objects all over the heap, and so more pages than the processor keeps translations for.
+
+Invariants:
+- Only blocks that are resident almost entirely become huge pages, and the kernel gets no advice for later allocations.  So the memory of
+  the process grows by a sixteenth at most, and freed memory still goes back to the system.
+- Passes follow the node's processor time, so an idle node makes hardly any.  A system whose huge pages are switched off gets none.
+
+Only for processes of `dsdb start`.
+"""
+
+import ctypes
+import functools
+import mmap
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import trio
+
+from dsdb.env.beats import sleep_to_beat
+
+SETTINGS = Path("/sys/kernel/mm/transparent_hugepage")
+MAPS_FILE = Path("/proc/self/maps")
+HUGE_PAGE_BYTES = 2 << 20
+"""Systems with larger ones are left alone."""
+RESIDENT_SHARE_MIN = 16 / 17
+LOOK_S = 1.0
+FIRST_WORK_S, WORK_S = 2.0, 30.0
+"""Processor time of the node before the first pass, and at least between later ones."""
+SHARE_MAX = 0.01
+"""Of the node's processor time, for later passes.  A new huge page takes about two milliseconds."""
+_MADV_COLLAPSE = 25
+"""Since Linux 6.1."""
+
+
+async def collapse_while_busy() -> None:
+    """Make passes over the heap until cancelled.  Return if the system has no huge pages."""
+    is_offered, due_s = has_huge_pages(), time.process_time() + FIRST_WORK_S
+    while is_offered:
+        while time.process_time() < due_s:
+            await sleep_to_beat(LOOK_S)
+        began_s = time.process_time()
+        await trio.to_thread.run_sync(collapse_heap, abandon_on_cancel=True)
+        ended_s = time.process_time()
+        due_s = ended_s + max(WORK_S, (ended_s - began_s) / SHARE_MAX)
+
+
+def has_huge_pages() -> bool:
+    """Say whether the system allows transparent huge pages of the usual size."""
+    try:
+        return "[never]" not in (SETTINGS / "enabled").read_text() and int((SETTINGS / "hpage_pmd_size").read_text()) == HUGE_PAGE_BYTES
+    except OSError:
+        return False
+
+
+def collapse_heap() -> None:
+    """Turn the dense blocks of the heap into huge pages.  Blocks."""
+    # No call changes any content, so it does no harm if another thread has unmapped a block.  A block that the kernel refuses stays.
+    for address in filter(_is_dense, _blocks()):
+        _libc().madvise(ctypes.c_void_p(address), ctypes.c_size_t(HUGE_PAGE_BYTES), _MADV_COLLAPSE)
+
+
+def _is_dense(address: int) -> bool:
+    pages = ctypes.create_string_buffer(HUGE_PAGE_BYTES // mmap.PAGESIZE)
+    is_mapped: bool = _libc().mincore(ctypes.c_void_p(address), ctypes.c_size_t(HUGE_PAGE_BYTES), pages) == 0
+    return is_mapped and pages.raw.count(1) >= RESIDENT_SHARE_MIN * len(pages)
+
+
+@functools.cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None)
+
+
+def _blocks() -> Iterator[int]:
+    """Yield the addresses of the aligned blocks in the private, anonymous memory of this process."""
+    try:
+        lines = MAPS_FILE.read_bytes().splitlines()
+    except OSError:
+        return  # /proc is not mounted, or the process has too many open files
+    for line in lines:
+        span, rights, _, _, _, *name = line.split()
+        if rights == b"rw-p" and name in ([], [b"[heap]"]):
+            start, end = (int(address, 16) for address in span.split(b"-"))
+            yield from range(start + -start % HUGE_PAGE_BYTES, end - HUGE_PAGE_BYTES + 1, HUGE_PAGE_BYTES)
