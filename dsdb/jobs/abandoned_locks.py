@@ -66,7 +66,8 @@ class AbandonedLocks:
         leases = await read_leases(self._services.begin())
         silences_s = self._renewals.silences_s({row.lease_id: row.expiration for row in leases}, self._clock.now())
         for row in leases:
-            if row.is_revoked or (silences_s[row.lease_id] >= SILENT_S and await self._revoke(row)):
+            is_abandoned = silences_s[row.lease_id] >= SILENT_S and not self._services.locks.is_lasting(row.lease_id)
+            if row.is_revoked or (is_abandoned and await self._revoke(row)):
                 await self._remove(row.lease_id)
 
     async def _revoke(self, row: LockLease) -> bool:

@@ -67,6 +67,10 @@ class NodeLocks:
                 nursery.start_soon(run)
             task_status.started()
 
+    def is_alone(self) -> bool:
+        """Say whether this node knows no other.  The first one to join must ask this node, and the directory forgets none."""
+        return len(self._directory.entries()) == 1
+
     def wake(self, node_id: int, targets: Sequence[Target]) -> None:
         """Send a node the targets of its granted claims, if there is a connection."""
         with suppress(NotSent):

@@ -9,6 +9,7 @@ Invariants:
 - Every round reads the lease, so none commits after the lease was revoked.
 - After a round whose outcome is unknown, the next one writes the lease, so that no late copy of the former can commit.
 - Sessions hold their locks for at most HOLD_S after a renewal began.  Then they are ended, before any other node revokes the lease.
+- The only node of a cluster keeps its locks over any pause, because no other node can revoke its lease, and it does not do so itself.
 - A node without claims has no lease, and does nothing.
 
 Not here: the removal of a dead node's claims (`dsdb.jobs.abandoned_locks`).
@@ -25,18 +26,7 @@ import msgspec
 import trio
 
 from dsdb.sql.errors import OutOfMemoryError, SqlError
-from dsdb.sql.locks.lock_rows import (
-    LeaseId,
-    Lock,
-    LockLease,
-    Queue,
-    SessionLock,
-    Target,
-    decode_lease,
-    decode_queue,
-    put_lease,
-    put_queue,
-)
+from dsdb.sql.locks.lock_rows import LeaseId, Lock, LockLease, Queue, SessionLock, Target, decode_lease, decode_queue, put_lease, put_queue
 from dsdb.sql.locks.own_claims import Holder, OwnClaim, note_stored, reconciled
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
@@ -73,6 +63,9 @@ Blocking: TypeAlias = tuple[Sequence[int], bool]
 
 class LockSignals(Protocol):
     """The keeper's messages to other nodes (implemented by `dsdb.node.node_locks`)."""
+
+    def is_alone(self) -> bool:
+        """Say whether the cluster has never had another node."""
 
     def wake(self, node_id: int, targets: Sequence[Target]) -> None:
         """Make another node call `look_at`.  The message may be lost."""
@@ -185,8 +178,12 @@ class LockKeeper:
 
     def check(self) -> None:
         """End the sessions that have locks, if the last renewal is too long ago."""
-        if self._lease is not None and self._clock() - self._lease.renewed_at >= HOLD_S:
+        if self._lease is not None and self._clock() - self._lease.renewed_at >= HOLD_S and not self.is_lasting(self._lease.lease_id):
             self._lose()
+
+    def is_lasting(self, lease_id: LeaseId) -> bool:
+        """Say whether a lease is the one in use by the only node of a cluster.  Nobody may revoke it, however old its last renewal is."""
+        return self._lease is not None and self._lease.lease_id == lease_id and self.signals is not None and self.signals.is_alone()
 
     def _lose(self) -> None:
         claims = self.own_claims()
