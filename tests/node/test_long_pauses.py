@@ -1,5 +1,6 @@
 """A node stands still for longer than its lease on locks: in a garbage collection of its program, or while a laptop sleeps."""
 
+import math
 import sys
 from contextlib import closing
 
@@ -8,15 +9,18 @@ import pytest
 
 from bench.calls.lockstep import Lockstep
 from bench.calls.tracing import Tracer
-from dsdb.sql.locks.keeper import HOLD_S
+from dsdb.sql.locks import keeper
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the nodes need a poller")
 
 
-def test_locks_outlast_pauses_until_another_node_joins(tmp_path):
+def test_locks_outlast_pauses_until_another_node_joins(tmp_path, monkeypatch):
+    # A renewal would mostly come before the node looks for abandoned leases.
+    monkeypatch.setattr(keeper, "RENEW_S", math.inf)
+
     def pause():
         with lockstep.standing_still():
-            lockstep.clock.time_s += 3 * HOLD_S
+            lockstep.clock.time_s += 3 * keeper.HOLD_S
             lockstep.wait_idle(1.5)
 
     with closing(Lockstep(tmp_path, Tracer())) as lockstep:
