@@ -23,7 +23,7 @@ from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import StatementInfo
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX, Fingerprint, scan
-from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, written
+from dsdb.sql.text.scanner import MASKED_STRING, masked, written
 from dsdb.sql.types.text_format import format_text
 
 ENTRIES_MAX = 1_000
@@ -32,7 +32,7 @@ FORM_CHARS_MAX = 2_000
 EXAMPLE_CHARS_MAX = 6_000
 """Of an example's text and parameters together."""
 _HAS_PLAN = re.compile(r"[( ]*(?:SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|VALUES|TABLE)\b[^;]*", re.IGNORECASE)
-_CONSTANT = re.compile(rf"(?P<kept>\$\d+|{MASKED_NAME})|{MASKED_STRING}|'#*|\d+(?:\.\d*)?(?:[eE][+-]?\d+)?|\.\d+")
+_CONSTANT = re.compile(rf"""(?P<kept>"#+")|{MASKED_STRING}|'#*|(?<![\w$])\d+(?:\.\d*)?(?:[eE][+-]?\d+)?|\.\d+""")
 _LIST = re.compile(r"\?(?:\s*,\s*\?)+")
 _ROWS = re.compile(r"(\((?:\?|\?, …)\))(?:\s*,\s*\((?:\?|\?, …)\))+")
 _SPACE = re.compile(r"\s+")

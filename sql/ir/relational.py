@@ -65,6 +65,12 @@ class _Node:
         return [*self.inputs(), *[node.query for node in self.sub_queries]]
 
 
+class _Leaf(_Node):
+    """A node without inputs and scalars."""
+
+    scalar_nodes = sub_queries = children = ()
+
+
 # ---- Clauses ----
 
 
@@ -351,7 +357,7 @@ class CommonTable(_NamedQuery):
 
 
 @dataclass(frozen=True, eq=False)
-class TableInput(_Node):
+class TableInput(_Leaf):
     """One use of a table.  name: the input name of its `BaseSource`."""
 
     name: str
@@ -359,7 +365,7 @@ class TableInput(_Node):
 
 
 @dataclass(frozen=True, eq=False)
-class CteReference(_Node):
+class CteReference(_Leaf):
     """One use of the query of WITH that is named `target`.  columns: new names for those of that query."""
 
     target: str
@@ -455,7 +461,7 @@ class Modify(_Node):
 
 
 @dataclass(frozen=True, eq=False)
-class EngineRows(_Node):
+class EngineRows(_Leaf):
     """A query in the engine's SQL.  It takes the place of a table just before a stage is printed."""
 
     sql: str

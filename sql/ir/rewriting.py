@@ -200,7 +200,16 @@ def _with_values(scalar: Scalar, parameters: Sequence[Datum]) -> Scalar:
 
 def column_names(trees: Iterable[Tree]) -> set[str]:
     """Return the engine names of all columns in some trees."""
-    return {node.name for tree in trees for node in nodes_in(tree) if type(node) is ColumnRef}
+    names: set[str] = set()
+    pending = list(trees)
+    for node in pending:
+        if type(node) is ColumnRef:
+            names.add(node.name)
+        elif isinstance(node, Scalar):
+            pending += (node.query,) if type(node) is SubQuery else node.operands
+        else:
+            names.update([each.name for each in nodes_in(node) if type(each) is ColumnRef])
+    return names
 
 
 def free_columns(tree: Tree) -> set[str]:

@@ -18,6 +18,7 @@ Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.oper
 
 import enum
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -71,11 +72,26 @@ class EngineWork(NamedTuple):
     index_id: int | None = None
 
 
-class Operator(msgspec.Struct, frozen=True, kw_only=True, eq=False):
+class Operator(msgspec.Struct, frozen=True, kw_only=True, eq=False, dict=True):
     """A step of a plan.  columns: the engine names of the values in its rows."""
 
     columns: tuple[str, ...]
     estimate: Estimate
+
+    @cached_property
+    def parts(self) -> "Sequence[Operator | Subplan]":
+        """The operators and subplans directly below it."""
+        parts: list[Operator | Subplan] = []
+        waiting = list(filter(None, reversed(msgspec.structs.astuple(self))))
+        while waiting:
+            part = waiting.pop()
+            if type(part) is tuple or isinstance(part, SortKey):
+                waiting += () if part is self.columns else reversed(part)
+            elif isinstance(part, Scalar):
+                parts += subplans_in(part) if part.operands or isinstance(part, PlannedQuery) else ()
+            elif isinstance(part, Operator):
+                parts.append(part)
+        return parts
 
 
 class Arguments(NamedTuple):
@@ -520,21 +536,6 @@ def subplans_in(node: Scalar) -> list[Subplan]:
     return [part.subplan for part in own_nodes(node) if isinstance(part, PlannedQuery)]
 
 
-def parts_of(operator: Operator) -> list[Operator | Subplan]:
-    """Return the operators and subplans directly below an operator."""
-    parts: list[Operator | Subplan] = []
-    waiting = list(reversed(msgspec.structs.astuple(operator)))
-    while waiting:
-        part = waiting.pop()
-        if isinstance(part, Operator):
-            parts.append(part)
-        elif isinstance(part, Scalar):
-            parts += subplans_in(part)
-        elif (type(part) is tuple and part is not operator.columns) or isinstance(part, SortKey):
-            waiting += reversed(part)
-    return parts
-
-
 def walk_plan(operator: Operator) -> list[Operator]:
     """Return an operator and all below it, depth first."""
     found: list[Operator] = []
@@ -542,5 +543,5 @@ def walk_plan(operator: Operator) -> list[Operator]:
     while waiting:
         part = waiting.pop()
         found.append(part.plan if isinstance(part, Subplan) else part)
-        waiting += reversed(parts_of(found[-1]))
+        waiting += reversed(found[-1].parts)
     return found

@@ -31,7 +31,7 @@ from dsdb.sql.plan.explain.formats import Counts, Node, json_text, text_of
 from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Scan, Subplan, parts_of
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Scan, Subplan
 from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution, Plan
@@ -150,7 +150,7 @@ def _first_in_engine(operator: Operator) -> Iterator[EngineQuery]:
     elif isinstance(operator, Adaptive):
         yield from [operator.in_engine] if operator.is_unlikely else []
     else:
-        for part in parts_of(operator):
+        for part in operator.parts:
             yield from _first_in_engine(part.plan if isinstance(part, Subplan) else part)
 
 

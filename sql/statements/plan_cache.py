@@ -13,7 +13,7 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
 from dsdb.sql.errors import IndeterminateTypeError
-from dsdb.sql.functions.formats import formats_of, in_formats, text_parser
+from dsdb.sql.functions.formats import in_formats, text_parser
 from dsdb.sql.locks.lock_rows import Lock
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.session.context.execution import Plan
@@ -72,7 +72,7 @@ def parameter_converters(declared: Sequence[SqlType], binder: StatementBinder) -
         if given.name is not TypeName.UNKNOWN:
             converters.append(None)
         else:
-            converters.append(_text_parser(TEXT if decided.name is TypeName.UNKNOWN else decided, formats_of(binder.session.settings)))
+            converters.append(_text_parser(TEXT if decided.name is TypeName.UNKNOWN else decided, binder.session.settings.formats))
     return tuple(converters)
 
 

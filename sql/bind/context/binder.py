@@ -34,7 +34,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
-from dsdb.sql.functions.formats import formats_of, in_formats
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.ir.rewriting import first_position
@@ -228,7 +228,7 @@ class StatementBinder:
     @contextmanager
     def formats(self) -> Iterator[None]:
         """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`, with the database's locale and domains."""
-        with in_formats(self._fixed_formats or formats_of(self.session.settings)), in_locale(self.database.locale), checking_domains(self):
+        with in_formats(self._fixed_formats or self.session.settings.formats), in_locale(self.database.locale), checking_domains(self):
             yield
 
     def computed(self, bound: Scalar) -> Scalar:

@@ -1,6 +1,6 @@
 """The session as the binder sees it, and the names that it can use."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 from dsdb.sql.catalog.catalog import Catalog
@@ -9,6 +9,17 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import InvalidCatalogNameError, WrongObjectTypeError
 from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.types.styles.formats import Formats
+
+
+class SessionSettings(Protocol):
+    """The values of a session's settings."""
+
+    def __getitem__(self, name: str, /) -> str: ...
+
+    @property
+    def formats(self) -> Formats:
+        """The formats that they give to values."""
 
 
 class Session(Protocol):
@@ -30,7 +41,7 @@ class Session(Protocol):
         """The schemas that resolve unqualified names."""
 
     @property
-    def settings(self) -> Mapping[str, str]:
+    def settings(self) -> SessionSettings:
         """The values of all settings."""
 
     @property

@@ -12,6 +12,7 @@ Invariants:
 Not here: WHERE (`select`), how the filters of a table are run (`dsdb.sql.plan`).
 """
 
+import itertools
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -20,7 +21,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
-from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases, columns_of
+from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases, columns_of, table_columns
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, allow_clauses
 from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
@@ -70,7 +71,6 @@ from dsdb.sql.table.partitions.tree import PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.tid import TID
-from dsdb.sql.types.collation import C_COLLATION
 from dsdb.sql.types.sql_type import DOUBLE
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
@@ -223,7 +223,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         source.add_filter(_in_sample(state, node.args["sample"], source))
     columns = source.columns
     if SHOWS_HIDDEN.is_on(node):
-        columns = with_hidden(columns, table)
+        columns = columns_of(table, with_hidden(columns, table))
     relation = _named_relation(state, node, table, columns, reference)
     relation = relation if source.tree is None else msgspec.structs.replace(relation, operands=source.operands)
     # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
@@ -249,28 +249,19 @@ def with_hidden(columns: Sequence[RelationColumn], table: TableDescriptor) -> tu
 
 def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = False) -> BaseSource:
     """Make a new use of a table, with engine names for all its columns.  is_only: without its partitions."""
-    positions = {state.engine_name(): position for position in range(len(table.columns))}
-    # The texts of the catalogue keep their order in all databases.
-    is_in_c = current_locale() is not None and is_virtual(table)
-    columns = tuple(
-        [
-            RelationColumn(
-                name=column.name,
-                engine_name=engine_name,
-                type=column.type.with_collation(C_COLLATION) if is_in_c and not column.type.is_name else column.type,
-                nullable=column.nullable,
-                ordinal=position,
-                hidden=column.hidden and not is_virtual(table),
-                is_system=column.hidden and is_virtual(table),
-            )
-            for (engine_name, position), column in zip(positions.items(), table.columns)
-        ]
-    )
+    if table.is_view or table.partition_key is not None or is_given(table) or is_virtual(table):
+        # The texts of the catalogue keep their order in all databases.
+        unnamed, has_ids = table_columns(table, is_in_c=current_locale() is not None and is_virtual(table)), has_indexed_ids(table)
+    else:
+        rows = rows_of(table)
+        unnamed, has_ids = rows.memo(table_columns), rows.memo(has_indexed_ids)
+    positions = dict(zip(state.engine_names(len(unnamed)), itertools.count()))
+    columns = tuple([msgspec.structs.replace(each, engine_name=name) for each, name in zip(unnamed, positions)])
     source = BaseSource(state.input_name(), table, positions)
     source.columns, source.access, source.is_in_policy = columns, state.row_access, bool(state.policy_tables)
     if not is_only and (tree := partition_tree(table, state.catalog)) is not None:
         source.tree, source.operands = tree, _bound_operands(state, tree, columns)
-    if has_indexed_ids(table) or (source.tree is not None and source.tree.memo(_has_indexed_ids)):
+    if has_ids or (source.tree is not None and source.tree.memo(_has_indexed_ids)):
         source.names = Names(whole_database(state.catalog, table.database_id), state.database_id, state.database, ())
     return source
 
@@ -318,7 +309,7 @@ def _bind_view(state: QueryState, node: exp.Table, view: TableDescriptor, refere
     columns = tuple(
         [msgspec.structs.replace(each, is_system=True) if own.hidden else each for each, own in zip(bound.columns, view.columns)]
     )
-    relation = _named_relation(state, node, view, columns, reference)
+    relation = _named_relation(state, node, view, columns_of(view, columns), reference)
     return FromItem(tree=state.derived(bound.tree), relations=(relation,), visible=relation.columns, filterable=bound.filterable)
 
 
@@ -328,7 +319,6 @@ def _named_relation(
     """Return the relation for a table or view of the catalogue, under its alias or name."""
     alias = node.args.get("alias")
     name = "" if isinstance(node.this, exp.Parameter) else node.name
-    columns = columns_of(table, columns)
     # An outer join reads the hidden key to tell whether a whole row is NULL.  That needs no right, and no view depends on it.
     ids = {found.engine_name: column.column_id for found, column in zip(columns, table.columns) if not found.hidden}
     _check_catalog_table(table, state.row_access)
@@ -406,8 +396,11 @@ def _with_alias(item: FromItem, node: exp.Expr) -> FromItem:
 def rename_columns(columns: Sequence[RelationColumn], alias: exp.TableAlias | None, name: str) -> tuple[RelationColumn, ...]:
     """Apply the list of columns in the alias of a relation, if there is one."""
     names = [column.name for column in alias.columns] if alias is not None else []
+    is_exact = alias is not None and EXACT_COLUMNS.is_on(alias)
+    if not names and not is_exact:
+        return tuple(columns)
     shown = [column for column in columns if not column.hidden]
-    if alias is not None and EXACT_COLUMNS.is_on(alias) and len(names) != len(shown):
+    if is_exact and len(names) != len(shown):
         raise SqlSyntaxError(f"subquery has too {'few' if len(names) > len(shown) else 'many'} columns")
     if len(names) > len(shown):
         raise InvalidColumnReferenceError(

@@ -29,7 +29,9 @@ def expand_rows(expr: exp.Expr, *, is_filter: bool = False) -> exp.Expr:
 
     is_filter: it matters only whether the expression is true.
     """
-    if isinstance(expr, exp.Column) or not any(_expansion(node) is not None for node in _own_nodes(expr) if isinstance(node, _EXPANDED)):
+    if isinstance(expr, exp.Column | exp.Literal | exp.Parameter) or not any(
+        _expansion(node) is not None for node in _own_nodes(expr) if isinstance(node, _EXPANDED)
+    ):
         return expr
     return _expanded(copy_of(expr), is_filter=is_filter)
 

@@ -11,7 +11,7 @@ Invariants:
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from copy import copy
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -42,6 +42,7 @@ from dsdb.sql.rows.result_columns import Origin, origins_of
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import hint_of_like
+from dsdb.sql.types.collation import C_COLLATION
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -87,6 +88,23 @@ def columns_of(table: TableDescriptor, columns: Sequence[RelationColumn]) -> tup
     origins = [None] * len(columns) if is_given(table) else origins_of(table)
     pairs = zip(columns, origins, strict=True)
     return tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name, origin=origin) for each, origin in pairs])
+
+
+def table_columns(table: TableDescriptor, *, is_in_c: bool = False) -> tuple[RelationColumn, ...]:
+    """Return the columns of a table as `columns_of` does, without engine names.  is_in_c: its texts have the collation "C"."""
+    columns = [
+        RelationColumn(
+            name=each.name,
+            engine_name="",
+            type=each.type.with_collation(C_COLLATION) if is_in_c and not each.type.is_name else each.type,
+            nullable=each.nullable,
+            ordinal=position,
+            hidden=each.hidden and not is_virtual(table),
+            is_system=each.hidden and is_virtual(table),
+        )
+        for position, each in enumerate(table.columns)
+    ]
+    return columns_of(table, columns)
 
 
 def outputs_for(columns: Iterable[RelationColumn], values: Iterable[Scalar]) -> tuple[Output, ...]:
@@ -190,8 +208,8 @@ class BaseSource:
 
     def copy(self) -> "BaseSource":
         """Return a copy that can take further filters."""
-        other = copy(self)
-        other.filters = list(self.filters)
+        other = object.__new__(type(self))
+        vars(other).update(vars(self), filters=list(self.filters))
         return other
 
     def scalars(self) -> list[Scalar]:
@@ -275,14 +293,17 @@ class QueryScope:
         self.parent = parent
         self.ctes = ctes or {}
         """Common table expressions that its sub-queries can use (`state.Cte`)."""
-        self.engine_names = {column.engine_name for relation in relations for column in relation.columns}
-        self.engine_names.update([column.engine_name for column in visible])
         self.named: dict[str, RelationColumn] = {}
         """The columns that names have resolved to so far, by engine name."""
         self.aggregates: dict[str, Scalar] = {}
         """Aggregates of this query that stand in its sub-queries, by the engine name that replaces them there (`outer_aggregates`)."""
         self.clause_without_aggregates: str | None = "FROM"
         """The clause that is being bound, or None if it allows aggregates."""
+
+    @cached_property
+    def engine_names(self) -> set[str]:
+        """Those of all its columns."""
+        return {column.engine_name for columns in (self.visible, *[each.columns for each in self.relations]) for column in columns}
 
     def outwards(self) -> "Iterator[QueryScope]":
         """Yield this scope, and then those around it."""

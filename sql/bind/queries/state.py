@@ -9,7 +9,6 @@ import enum
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 import msgspec
 from sqlglot import exp
@@ -74,7 +73,7 @@ class Cte(msgspec.Struct, frozen=True, kw_only=True):
     has_rows: bool = True
 
 
-class UserName(NamedTuple):
+class UserName(msgspec.Struct, frozen=True, gc=False):
     """The user's name for a column, or for a query of WITH.  relation: the alias of a column's table, if it has one."""
 
     relation: str
@@ -165,6 +164,10 @@ class QueryState:
     def engine_name(self) -> str:
         """Return a new name for a column."""
         return f"c{next(self._numbers)}"
+
+    def engine_names(self, count: int) -> list[str]:
+        """Return new names for some columns."""
+        return [f"c{number}" for number in itertools.islice(self._numbers, count)]
 
     def query_name(self) -> str:
         """Return a new name for a sub-query."""

@@ -5,6 +5,7 @@ Invariants:
   unless it has security_invoker.
 """
 
+import itertools
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -14,7 +15,7 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
-from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
+from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, RelationColumn
 from dsdb.sql.bind.queries.security_barriers import lift_policy_queries
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.scalars.binder import BindContext
@@ -30,7 +31,7 @@ from dsdb.sql.ir.properties import with_reducing_nodes
 from dsdb.sql.ir.relational import Modify, Query, Select
 from dsdb.sql.ir.rewriting import column_names, find_relations, nodes_in, with_children
 from dsdb.sql.ir.scalars import Call, Scalar, constant
-from dsdb.sql.rows.result_columns import Origin, ResultColumn
+from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, SqlType
 
 
@@ -142,12 +143,7 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
         record_columns(state.catalog, source.table, [position for name, position in source.positions.items() if name in used])
     outputs = bound.tree.values if isinstance(bound.tree, Select) else []
     is_plain = len(outputs) == len(bound.columns)
-    columns = tuple(
-        _with_origin(result_column(found.name, outputs[place]) if is_plain else ResultColumn(found.name, found.type), found.origin)
-        for place, found in enumerate(bound.columns)
-    )
-    limited = {at: type_ for at, found in enumerate(bound.columns) if (type_ := found.declared_type.base) != found.type}
-    columns = tuple([msgspec.structs.replace(each, type=limited[at]) if at in limited else each for at, each in enumerate(columns)])
+    columns = tuple(map(_result_column, bound.columns, outputs if is_plain else itertools.repeat(None)))
     domains = {at: found.declared_type for at, found in enumerate(bound.columns) if found.declared is not None}
     return WholeQuery(
         domains=domains,
@@ -178,5 +174,9 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
     )
 
 
-def _with_origin(column: ResultColumn, origin: Origin | None) -> ResultColumn:
-    return column if origin is None else ResultColumn(column.name, column.type, *origin)
+def _result_column(found: RelationColumn, value: Scalar | None) -> ResultColumn:
+    """Describe a column for the client.  value: its output, if the query has one for it."""
+    own = ResultColumn(found.name, found.type) if value is None else result_column(found.name, value)
+    own = own if found.origin is None else ResultColumn(own.name, own.type, *found.origin)
+    is_limited = (limited := found.declared_type.base) != found.type
+    return msgspec.structs.replace(own, type=limited) if is_limited else own

@@ -6,7 +6,6 @@ Invariants:
 Not here: the rules (`leaves`, `conditions`, `operators`, `special_syntax`, `calls`).
 """
 
-import copy
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol, TypeAlias
 
@@ -132,10 +131,10 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
         self, clause: str, *, allow_aggregates: bool = False, allow_windows: bool = False, bind_subquery: SubqueryBinder | None = None
     ) -> "BindContext":
         """Return the context of another clause of the same statement, with the same parameters."""
-        context = copy.copy(self)
-        context.clause, context.allow_aggregates, context.allow_windows = clause, allow_aggregates, allow_windows
-        context.bind_subquery = bind_subquery or self.bind_subquery
-        return context
+        of_queries = bind_subquery or self.bind_subquery
+        return msgspec.structs.replace(
+            self, clause=clause, allow_aggregates=allow_aggregates, allow_windows=allow_windows, bind_subquery=of_queries
+        )
 
 
 class Binder:

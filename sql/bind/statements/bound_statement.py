@@ -114,8 +114,7 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
     _check_named_objects(tree, binder)
     match tree:
         case exp.Expr():
-            with binder.formats():
-                return _bind_tree(statement, tree, binder)
+            return _bind_tree(statement, tree, binder)
         case CreateTableStatement():
             with binder.formats():
                 return bind_create_table(tree, binder)

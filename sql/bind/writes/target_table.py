@@ -17,13 +17,21 @@ from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
 from dsdb.sql.catalog.code.triggers import replaces_writes
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import (
+    ColumnDescriptor,
+    DatabaseDescriptor,
+    IndexDescriptor,
+    IndexState,
+    SequenceDescriptor,
+    TableDescriptor,
+)
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
+from dsdb.sql.catalog.stored.indexed_routines import has_indexed_ids
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.errors import (
@@ -46,6 +54,7 @@ from dsdb.sql.table.inverted_entries import InvertedEntries
 from dsdb.sql.table.references import references_of
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
+from dsdb.sql.types.collation import Locale
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.python_source import Source
@@ -58,6 +67,7 @@ class TableBinder(DomainBinder, Protocol):
     """Binds the expressions that tables store, for a statement (implemented by `StatementBinder`)."""
 
     access: Access
+    database: DatabaseDescriptor
 
     @property
     def is_replica(self) -> bool:
@@ -154,9 +164,16 @@ def check_default(binder: TableBinder, column: ColumnDescriptor) -> None:
 
 def bind_writer(target: WriteTarget, binder: TableBinder) -> TableWriter:
     """Return the writer of the table's rows and index entries."""
-    kept = [index for index in target.table.indexes if index.state is not IndexState.ABSENT]
-    indexes = [bind_index(index, target, binder) for index in kept if index.expressions or not finds_nearest(index)]
-    return TableWriter(target.table, indexes, references_of(target.table, binder.catalog, is_replica=binder.is_replica))
+    known, locale = {} if target.rows.memo(has_indexed_ids) else target.rows.memo(_bound_indexes), binder.database.locale
+    if locale not in known:
+        kept = [index for index in target.table.indexes if index.state is not IndexState.ABSENT]
+        known[locale] = tuple([bind_index(index, target, binder) for index in kept if index.expressions or not finds_nearest(index)])
+    return TableWriter(target.table, known[locale], references_of(target.table, binder.catalog, is_replica=binder.is_replica))
+
+
+def _bound_indexes(_: TableDescriptor) -> dict[Locale | None, Sequence[IndexEntries]]:
+    """Make the cache of a table's compiled indexes.  Unless they name objects of users, they depend only on the database's locale."""
+    return {}
 
 
 def bind_index(index: IndexDescriptor, target: WriteTarget, binder: TableBinder) -> IndexEntries:

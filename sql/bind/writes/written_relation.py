@@ -95,10 +95,10 @@ class WrittenRelation:
         condition = None
         if table.is_view and not replaces_writes(table.triggers, self._command):
             columns, condition = self._open_view(table)
+            columns = columns_of(table, columns)
         else:
             self.source = base_source(self._state, table, is_only=bool(node.args.get("only")))
             columns = self.source.columns
-        columns = columns_of(table, columns)
         self._layers.append(_Layer(table, self._state.row_access, columns, condition))
         return columns
 

@@ -65,6 +65,10 @@ class Constraint(msgspec.Struct, frozen=True):
     is_exact: bool = True
 
 
+Conjunct: TypeAlias = tuple[Scalar, Constraint | None]
+"""A condition, and its constraint if it has one."""
+
+
 class Items(msgspec.Struct, frozen=True):
     """The items of an array, as in `a = ANY ($1)`, among the values of a constraint."""
 
@@ -91,14 +95,6 @@ NULL_VALUE = fixed_value(None)
 """The NULL of IS NULL, which unlike the value of a parameter finds rows."""
 
 
-def constraint_of(condition: Scalar, table: TableDescriptor, columns: Mapping[str, int]) -> Constraint | None:
-    """Return the constraint that a bound condition implies; None if there is none.
-
-    columns: the position in `table.columns` of each engine name that is a column of the table.
-    """
-    return _Reader(table, columns).read(condition)
-
-
 def may_constrain(condition: Scalar) -> bool:
     """Tell whether a condition other than an OR has the form of a constraint, whatever its operands are."""
     tested = condition.operands[0] if isinstance(condition, Not) else condition
@@ -106,11 +102,24 @@ def may_constrain(condition: Scalar) -> bool:
     return is_comparison or isinstance(tested, ColumnRef | IsNull) or call_of(condition) in ("=ANY(any,anyarray)", *_PREFIXES)
 
 
-class _Reader(msgspec.Struct, frozen=True):
-    table: TableDescriptor
-    columns: Mapping[str, int]
+class ConstraintReader:
+    """Reads the conditions on one use of a table.  Its paths and estimates share this object, so that each condition is read once.
 
-    def read(self, node: Scalar) -> Constraint | None:
+    columns: the position in `table.columns` of each engine name that is a column of the table.
+    """
+
+    def __init__(self, table: TableDescriptor, columns: Mapping[str, int]) -> None:
+        self.table, self.columns = table, columns
+        self._known: dict[int, Conjunct] = {}
+        """By the ids of the conditions."""
+
+    def read(self, condition: Scalar) -> Conjunct:
+        """Return a bound condition with the constraint that it implies."""
+        if (found := self._known.get(id(condition))) is None:
+            found = self._known[id(condition)] = (condition, self._implied(condition))
+        return found
+
+    def _implied(self, node: Scalar) -> Constraint | None:
         match node:
             case Comparison() if node.operator in MIRRORED:
                 left, right = node.operands
@@ -173,7 +182,7 @@ class _Reader(msgspec.Struct, frozen=True):
     def _either(self, branches: Sequence[Scalar]) -> Constraint | None:
         found: list[Constraint] = []
         for branch in branches:
-            if (each := self.read(branch)) is None or not each.values or (found and each.position != found[0].position):
+            if (each := self._implied(branch)) is None or not each.values or (found and each.position != found[0].position):
                 return None
             found.append(each)
         operands, values = [node for each in found for node in each.operands], [value for each in found for value in each.values]
@@ -218,6 +227,23 @@ class _Reader(msgspec.Struct, frozen=True):
             return Bound(text, True) if is_whole else _after(text)
 
         return Constraint(position, operands, lower=lambda parameters: Bound(prefix(parameters), True), upper=upper, is_exact=False)
+
+
+class EntryReader(ConstraintReader):
+    """The constraints on the entries of an index that has only columns of its table, in their types.  They are those on the rows.
+
+    places: the position in an entry by the position in a row.
+    """
+
+    def __init__(self, entries: TableDescriptor, columns: Mapping[str, int], of_rows: ConstraintReader, places: Mapping[int, int]) -> None:
+        super().__init__(entries, columns)
+        self._of_rows, self._places = of_rows, places
+
+    def _implied(self, node: Scalar) -> Constraint | None:
+        _, found = self._of_rows.read(node)
+        if found is None or found.position not in self._places:
+            return None
+        return msgspec.structs.replace(found, position=self._places[found.position])
 
 
 def _like_prefix(pattern: str, escape: str = "\\") -> str:

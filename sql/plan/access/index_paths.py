@@ -38,7 +38,8 @@ from dsdb.sql.ir.implication import follows
 from dsdb.sql.ir.properties import is_effect, is_same
 from dsdb.sql.ir.rewriting import column_names, find_nodes, nodes_in, rewritten, substitute_parameters, with_names
 from dsdb.sql.ir.scalars import ColumnRef, Parameter, Scalar, column, conjuncts_of
-from dsdb.sql.plan.access.spans import KeyAccess, key_access
+from dsdb.sql.plan.access.constraints import ConstraintReader, EntryReader
+from dsdb.sql.plan.access.spans import KeyAccess, primary_access
 from dsdb.sql.plan.assumptions import Assumptions, is_variable
 from dsdb.sql.plan.rewrites.conditions import normal_form
 from dsdb.sql.table.index_table import index_table
@@ -53,20 +54,30 @@ _PROOFS_MAX = 64
 class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
     """A way to the rows that satisfy some conditions.
 
-    index: its descriptor; access: of its table, from the conditions; columns: position in an entry by engine name, of the columns that
-    entries have; row_key: positions in an entry of the row's primary key; expressions: those of the index, each with its column;
-    predicate: conditions that all its rows satisfy; inputs: the table's columns by engine name; conditions: each in terms of
+    index: its descriptor; access: of its table, from the conditions; constraints: on its entries;
+    row_key: positions in an entry of the row's primary key; expressions: those of the index, each with its column;
+    predicate: conditions that all its rows satisfy; of_rows: the constraints on the table's rows; conditions: each in terms of
     the index, and of the table.
     """
 
     index: IndexDescriptor
     access: KeyAccess
-    columns: Mapping[str, int]
+    constraints: ConstraintReader
     row_key: tuple[int, ...]
     expressions: tuple[tuple[Scalar, ColumnRef], ...]
     predicate: tuple[Scalar, ...]
-    inputs: Mapping[str, ColumnDescriptor]
+    of_rows: ConstraintReader
     conditions: tuple[tuple[Scalar, Scalar], ...]
+
+    @property
+    def columns(self) -> Mapping[str, int]:
+        """The position in an entry by engine name, of the columns that entries have."""
+        return self.constraints.columns
+
+    @property
+    def inputs(self) -> Mapping[str, ColumnDescriptor]:
+        """The table's columns by engine name."""
+        return {name: self.of_rows.table.columns[position] for name, position in self.of_rows.columns.items()}
 
     @property
     def row_conditions(self) -> tuple[Scalar, ...]:
@@ -90,23 +101,28 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def index_paths(
-    table: TableDescriptor,
+    constraints: ConstraintReader,
     conjuncts: Sequence[Scalar],
-    positions: Mapping[str, int],
     names: Names | None = None,
     assumptions: Assumptions | None = None,
     order: Sequence[Scalar] = (),
+    residual: Sequence[Scalar] | None = None,
 ) -> list[IndexPath]:
-    """Return the paths by those indexes that may narrow bound conditions, or give an order.
+    """Return the paths by those indexes of a table that may narrow bound conditions, or give an order.
 
-    positions: of the table's columns, by engine name.  names: see `BaseSource.names`.
-    assumptions: let the values of parameters imply the predicate of a partial index.
+    names: see `BaseSource.names`.  assumptions: let the values of parameters imply the predicate of a partial index.
+    residual: the conditions that the primary key leaves.  Skipping through an index for the others alone would read no fewer rows.
     """
-    named = {positions[name] for name in column_names([*conjuncts, *order]) if name in positions}
-    plain = [index for index in table.indexes if not index.method]
-    known = [each for each in _definitions(table, plain, names) if each.needs is None or not each.needs.isdisjoint(named)]
-    bound = [(each.index, _for_query(each, conjuncts, positions, assumptions)) for each in known]
-    return [_path(table, index, found, conjuncts, positions, names) for index, found in bound if found is not None]
+    table, positions = constraints.table, constraints.columns
+    named = set(map(positions.get, column_names([*conjuncts, *order])))
+    undecided = named if residual is None else set(map(positions.get, column_names([*residual, *order])))
+    paths = []
+    for each in _definitions(table, [index for index in table.indexes if not index.method], names):
+        may_skip = not each.second.isdisjoint(named) and not each.later.isdisjoint(undecided)
+        may_gain = each.first is None or may_skip or not each.first.isdisjoint(named)
+        if may_gain and (bound := _for_query(each, conjuncts, positions, assumptions)) is not None:
+            paths.append(_path(constraints, each, bound, conjuncts, names))
+    return paths
 
 
 def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None) -> Scalar:
@@ -128,14 +144,22 @@ class BoundIndex(NamedTuple):
 
 
 class _Definition(msgspec.Struct, frozen=True):
-    """A usable index.  Its scalars name each column by its position.
-
-    needs: the positions of the columns of which a query must name one to gain from the index; None if it need not.
-    """
+    """A usable index.  Its scalars name each column by its position in the table."""
 
     index: IndexDescriptor
     bound: BoundIndex
-    needs: frozenset[int] | None
+    first: frozenset[int] | None = None
+    """The columns of which a query must name one to gain from the index, unless it skips the first key; None if it need not."""
+    second: frozenset[int] = frozenset()
+    later: frozenset[int] = frozenset()
+    """The columns of the second key, and those of all keys but the first."""
+    places: Mapping[int, int] = {}
+    """The position in an entry of each column that entries have."""
+    computed: Mapping[str, int] = {}
+    """The same of its expressions, by their engine names."""
+    row_key: tuple[int, ...] = ()
+    is_plain: bool = False
+    """Whether entries have only columns of the table, in their types."""
 
 
 def _definitions(table: TableDescriptor, indexes: Sequence[IndexDescriptor], names: Names | None) -> list[_Definition]:
@@ -155,7 +179,7 @@ def _definition(table: TableDescriptor, index: IndexDescriptor, names: Names | N
         bound = _bind_index(table, index, names)
     except UndefinedObjectError:
         return None  # it names a type that no column has
-    return _Definition(index, bound, None if index.method else _needed_columns(table, index, bound))
+    return _Definition(index, bound) if index.method else _ordered_index(table, index, bound)
 
 
 def _bind_index(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> BoundIndex:
@@ -168,14 +192,27 @@ def _bind_index(table: TableDescriptor, index: IndexDescriptor, names: Names | N
     return BoundIndex(keys, [] if predicate is None else conjuncts_of(normal_form(coerce_condition(predicate, "WHERE"))))
 
 
-def _needed_columns(table: TableDescriptor, index: IndexDescriptor, bound: BoundIndex) -> frozenset[int] | None:
-    """Return the columns of the predicate, which must be implied.  Otherwise those of two keys, because a scan may skip the first."""
-    if bound.predicate:
-        return frozenset(map(int, column_names(bound.predicate))) or None
-    first = {part.column_id for part in index_table(table, index).primary.columns[:2]}
-    computed = [column_names([key]) for key, found in zip(bound.keys, index.expressions) if found.column_id in first]
-    plain = [position for position, found in enumerate(table.columns) if found.column_id in first]
-    return frozenset([*plain, *[int(name) for names in computed for name in names]]) if all(computed) else None
+def _ordered_index(table: TableDescriptor, index: IndexDescriptor, bound: BoundIndex) -> _Definition:
+    """Define an index whose entries are the rows of a table."""
+    entries = index_table(table, index)
+    ids = {found.column_id: place for place, found in enumerate(entries.columns)}
+    places = {position: ids[found.column_id] for position, found in enumerate(table.columns) if found.column_id in ids}
+    inputs = {found.column_id: frozenset([position]) for position, found in enumerate(table.columns)}
+    inputs |= {found.column_id: frozenset(map(int, column_names([key]))) for key, found in zip(bound.keys, index.expressions)}
+    keys = [inputs.get(part.column_id, frozenset()) for part in entries.primary.columns]
+    # The conditions must imply a predicate, so they name its columns.
+    first = frozenset(map(int, column_names(bound.predicate))) if bound.predicate else keys[0] if all(keys[:2]) else None
+    return _Definition(
+        index,
+        bound,
+        first=first or None,
+        second=keys[1] if len(keys) > 1 and not bound.predicate else frozenset(),
+        later=frozenset[int]().union(*keys[1:]),
+        places=places,
+        computed={_name(found): ids[found.column_id] for found in index.expressions},
+        row_key=tuple([ids[part.column_id] for part in table.primary.columns]),
+        is_plain=not index.expressions and all(table.columns[position] == entries.columns[place] for position, place in places.items()),
+    )
 
 
 def bound_index(
@@ -220,35 +257,32 @@ def _follow_now(predicate: Sequence[Scalar], conjuncts: Sequence[Scalar], assump
 
 
 def _path(
-    table: TableDescriptor,
-    index: IndexDescriptor,
-    bound: BoundIndex,
-    conjuncts: Sequence[Scalar],
-    positions: Mapping[str, int],
-    names: Names | None,
+    of_rows: ConstraintReader, definition: _Definition, bound: BoundIndex, conjuncts: Sequence[Scalar], names: Names | None
 ) -> IndexPath:
-    entries, implied = index_table(table, index), bound.predicate
-    ids = {found.column_id: position for position, found in enumerate(entries.columns)}
-    columns = {
-        name: ids[table.columns[position].column_id] for name, position in positions.items() if table.columns[position].column_id in ids
-    }
-    columns |= {_name(found): ids[found.column_id] for found in index.expressions}
-    conditions = [condition for condition in conjuncts if not follows(condition, implied)] if implied else conjuncts
-    expressions = tuple([(key, column(_name(found), found.type, nullable=True)) for key, found in zip(bound.keys, index.expressions)])
-    translated = [_with_columns(condition, expressions) for condition in conditions] if expressions else conditions
-    access = key_access(entries, translated, columns)
+    index, places, implied = definition.index, definition.places, bound.predicate
+    entries = index_table(of_rows.table, index)
+    columns = {name: places[position] for name, position in of_rows.columns.items() if position in places}
+    conditions = translated = [condition for condition in conjuncts if not follows(condition, implied)] if implied else conjuncts
+    expressions: tuple[tuple[Scalar, ColumnRef], ...] = ()
+    if index.expressions:
+        columns |= definition.computed
+        expressions = tuple([(key, column(_name(found), found.type, nullable=True)) for key, found in zip(bound.keys, index.expressions)])
+        translated = [_with_columns(condition, expressions) for condition in conditions]
+    constraints = EntryReader(entries, columns, of_rows, places) if definition.is_plain else ConstraintReader(entries, columns)
+    access, pairs = primary_access(constraints, translated), tuple(zip(translated, conditions))
     if names is not None:
         # The caller tests the conditions that must be awaited.
         access = msgspec.structs.replace(access, residual=tuple(filter(_is_immediate, access.residual)))
+        pairs = tuple([pair for pair in pairs if _is_immediate(pair[1])])
     return IndexPath(
         index=index,
         access=access,
-        columns=columns,
-        row_key=tuple([ids[part.column_id] for part in table.primary.columns]),
+        constraints=constraints,
+        row_key=definition.row_key,
         expressions=expressions,
         predicate=tuple(implied),
-        inputs={name: table.columns[position] for name, position in positions.items()},
-        conditions=tuple([pair for pair in zip(translated, conditions) if names is None or _is_immediate(pair[1])]),
+        of_rows=of_rows,
+        conditions=pairs,
     )
 
 

@@ -83,9 +83,9 @@ class _IndexedValue(NamedTuple):
 def inverted_path(
     table: TableDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
 ) -> InvertedPath | None:
-    """Return the search for bound conditions; None if no inverted index serves any.  Arguments as of `index_paths`."""
+    """Return the search for bound conditions; None if no inverted index serves any.  Arguments as of `bound_index`."""
     values: list[_IndexedValue] = []
-    for index in filter(is_inverted, table.indexes):
+    for index in rows_of(table).memo(_inverted_indexes):
         if (bound := bound_index(table, index, conjuncts, positions, names)) is not None:
             known: dict[int, str | Scalar] = {table.columns[position].column_id: name for name, position in positions.items()}
             known |= {found.column_id: key for found, key in zip(index.expressions, bound.keys)}
@@ -102,6 +102,10 @@ def inverted_path(
         return None
     whole = _joined(all_of, [search for _, search in found])
     return InvertedPath(indexes=whole.indexes, conditions=tuple([each for each, _ in found]), need=whole.need)
+
+
+def _inverted_indexes(table: TableDescriptor) -> list[IndexDescriptor]:
+    return list(filter(is_inverted, table.indexes))
 
 
 class _Search(NamedTuple):

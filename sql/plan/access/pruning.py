@@ -30,7 +30,7 @@ from dsdb.sql.ir.scalars import (
     disjuncts_of,
     null_test,
 )
-from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, constraint_of, values_for
+from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, ConstraintReader, values_for
 from dsdb.sql.plan.access.spans import is_one_value
 from dsdb.sql.table.partitions.levels import Limits
 from dsdb.storage.datum import Datum
@@ -45,7 +45,7 @@ class Pruning:
     def __init__(self, source: BaseSource, conditions: Sequence[Scalar]) -> None:
         assert source.tree is not None, source.table.name
         self.tree = tree = source.tree
-        # Constraints are on columns, so each operand becomes one.
+        # ConstraintReader are on columns, so each operand becomes one.
         columns = [ColumnDescriptor(column_id=at, name=str(at), type=each.type) for at, each in enumerate(tree.operands)]
         table, places = msgspec.structs.replace(tree.table, columns=tuple(columns)), {f"operand {at}": at for at in range(len(columns))}
 
@@ -64,7 +64,7 @@ class Pruning:
         self.conditions: list[Scalar] = []
         """Those that it uses."""
         for condition in conditions:
-            found = constraint_of(_with_null(rewritten(condition, as_operand)), table, places)
+            _, found = ConstraintReader(table, places).read(_with_null(rewritten(condition, as_operand)))
             parts = disjuncts_of(condition) if found is None else []
             branches = [Pruning(source, conjuncts_of(part)) for part in parts] if 1 < len(parts) <= BRANCHES_MAX else []
             if found is not None and not found.values:

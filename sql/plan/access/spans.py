@@ -20,8 +20,9 @@ import itertools
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
+from functools import cached_property
 from operator import attrgetter
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -30,7 +31,7 @@ from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.ir.evaluate import ScalarWriter, row_maker
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Comparator, Comparison, InList, Or, Scalar, comparison, conjuncts_of, disjuncts_of
-from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, Value, constraint_of, fixed_value, values_for
+from dsdb.sql.plan.access.constraints import NULL_VALUE, Conjunct, Constraint, ConstraintReader, Items, Value, fixed_value, values_for
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column
 from dsdb.sql.ports.stages import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
@@ -50,7 +51,7 @@ _SEARCHES_MAX = 64
 _lower_of, _upper_of = attrgetter("lower"), attrgetter("upper")
 
 
-class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
+class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """How a conjunction narrows a primary index.
 
     equal: for each pinned key column, in key order, its possible values.  lower, upper: of the next key column.
@@ -71,7 +72,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
     skipped: int | None = None
     """The place in `equal` of a column without a condition.  A scan must find its values first (`with_skipped`)."""
 
-    @property
+    @cached_property
     def is_point(self) -> bool:
         """Whether it pins whole keys, so that each combination of values is one row at most."""
         if self.branches:
@@ -278,49 +279,41 @@ def _boundable(value: Datum, column_type: SqlType) -> Any:
 # ---- From conditions to an access ----
 
 
-_Conjunct: TypeAlias = tuple[Scalar, Constraint | None]
-
-
 def key_access(table: TableDescriptor, conjuncts: Sequence[Scalar], columns: Mapping[str, int]) -> KeyAccess:
-    """Find how bound conjuncts pin or bound a prefix of the primary key.
-
-    columns: the position in `table.columns` of each engine name in the conjuncts that is a column of the table.
-    """
-    return _access(table, _read(conjuncts, table, columns), columns, 0)
+    """Find how bound conjuncts pin or bound a prefix of the primary key.  columns: as of `ConstraintReader`."""
+    return primary_access(ConstraintReader(table, columns), conjuncts)
 
 
-def skipping_access(access: KeyAccess, columns: Mapping[str, int]) -> KeyAccess | None:
+def primary_access(constraints: ConstraintReader, conjuncts: Sequence[Scalar]) -> KeyAccess:
+    """Do the same with a reader that other paths share."""
+    return _access(constraints, list(map(constraints.read, conjuncts)), 0)
+
+
+def skipping_access(constraints: ConstraintReader, access: KeyAccess) -> KeyAccess | None:
     """Return the access that skips over the column at another's `next_position`; None if no condition narrows it behind that column."""
     key, pinned = rows_of(access.table).key_positions, len(access.equal)
     if len(key) < pinned + 2 or not access.residual or access.next_position is None or access.table.primary.buckets:
         return None
     if not all(map(is_one_value, access.equal)):
         return None
-    behind = {name for name, position in columns.items() if position in key[pinned + 1 : pinned + 2]}
-    if behind.isdisjoint(column_names(access.residual)):
+    if key[pinned + 1] not in map(constraints.columns.get, column_names(access.residual)):
         return None
     conjuncts = [*[each for each in access.taken if not _among([each], access.residual)], *access.residual]
-    found = _access(access.table, _read(conjuncts, access.table, columns), columns, 0, skipped=pinned)
+    found = _access(constraints, list(map(constraints.read, conjuncts)), 0, skipped=pinned)
     return found if found.rank[1:] > (pinned + 1, 0) else None
 
 
-def _read(conjuncts: Sequence[Scalar], table: TableDescriptor, columns: Mapping[str, int]) -> list[_Conjunct]:
-    return [(node, constraint_of(node, table, columns)) for node in conjuncts]
-
-
-def _access(
-    table: TableDescriptor, conjuncts: Sequence[_Conjunct], columns: Mapping[str, int], depth: int, skipped: int | None = None
-) -> KeyAccess:
+def _access(constraints: ConstraintReader, conjuncts: Sequence[Conjunct], depth: int, skipped: int | None = None) -> KeyAccess:
     """Return the best of the access by all constraints, and those by the branches of one OR."""
-    best = plain = _box(table, conjuncts, skipped)
+    best = plain = _box(constraints.table, conjuncts, skipped)
     if plain.is_point or depth >= _DEPTH_MAX:
         return plain
     for node, constraint in conjuncts:
         branches: list[KeyAccess] = []
-        is_exact, count, alternatives = True, 0, _alternatives(node) if constraint is None else ()
-        for own in alternatives:
+        is_exact, count = True, 0
+        for own in _alternatives(node) if constraint is None else ():
             constrained = [(each, found) for each, found in conjuncts if found is not None]
-            branch = _access(table, [*constrained, *_read(own, table, columns)], columns, depth + 1, skipped)
+            branch = _access(constraints, [*constrained, *map(constraints.read, own)], depth + 1, skipped)
             count += sum(math.prod(map(_count, each.equal)) for each in branch.branches or [branch])
             if count > SPANS_MAX or not (_among(own, branch.taken) and branch.rank >= plain.rank):
                 break
@@ -363,37 +356,48 @@ def _count(values: Sequence[Value]) -> int:
     return len(values) + (SPANS_MAX // 2 if Items in map(type, values) else 0)
 
 
-def _box(table: TableDescriptor, conjuncts: Sequence[_Conjunct], skipped: int | None = None) -> KeyAccess:
+def _box(table: TableDescriptor, conjuncts: Sequence[Conjunct], skipped: int | None = None) -> KeyAccess:
     """Return the access that pins the first columns of the key, and bounds the next."""
-    used: list[int] = []
+    used: set[int] = set()
     equal: list[tuple[Value, ...]] = []
-    combinations, bounds = 1, dict[int, Constraint]()
+    bounds: list[Constraint] = []
+    combinations = 1
     for place, position in enumerate(rows_of(table).key_positions):
         if place == skipped:
             equal.append(())
             continue
-        own = {at: found for at, (_, found) in enumerate(conjuncts) if found is not None and found.position == position}
-        count, pinning = min([(_count(found.values), at) for at, found in own.items() if found.values], default=(0, None))
-        if pinning is None or combinations * count > SPANS_MAX:
-            bounds = {at: found for at, found in own.items() if not found.values}
+        pinning: list[tuple[int, int, tuple[Value, ...]]] = []
+        bounding: dict[int, Constraint] = {}
+        for at, (_, found) in enumerate(conjuncts):
+            if found is None or found.position != position:
+                continue
+            if found.values:
+                pinning.append((_count(found.values), at, found.values))
+            else:
+                bounding[at] = found
+        if not pinning or combinations * (fewest := min(pinning))[0] > SPANS_MAX:
+            used.update(bounding)
+            bounds += bounding.values()
             break
-        used.append(pinning)
+        count, at, values = fewest
+        used.add(at)
         combinations *= count
-        equal.append(own[pinning].values)
-    taken, residual, others = list[Scalar](), list[Scalar](), list[Constraint]()
+        equal.append(values)
+    taken: list[Scalar] = []
+    residual: list[Scalar] = []
+    others: list[Constraint] = []
     for at, (node, found) in enumerate(conjuncts):
-        is_used = at in used or at in bounds
-        if is_used:
+        if at in used:
             taken.append(node)
         elif found is not None:
             others.append(found)
-        if not (is_used and found is not None and found.is_exact):
+        if not (at in used and found is not None and found.is_exact):
             residual.append(node)
     return KeyAccess(
         table=table,
         equal=tuple(equal),
-        lower=tuple(filter(None, map(_lower_of, bounds.values()))),
-        upper=tuple(filter(None, map(_upper_of, bounds.values()))),
+        lower=tuple(filter(None, map(_lower_of, bounds))),
+        upper=tuple(filter(None, map(_upper_of, bounds))),
         is_bounded=bool(bounds),
         taken=tuple(taken),
         residual=tuple(residual),

@@ -35,9 +35,10 @@ from dsdb.sql.ir.properties import is_grouped, is_volatile, window_calls
 from dsdb.sql.ir.relational import Output, Query, Select, TableInput
 from dsdb.sql.ir.rewriting import column_names, nodes_in, written_order
 from dsdb.sql.ir.scalars import ColumnRef, Scalar
+from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.key_order import key_direction
-from dsdb.sql.plan.access.spans import KeyAccess, key_access
+from dsdb.sql.plan.access.spans import KeyAccess, key_access, primary_access
 from dsdb.sql.plan.engine.join_keys import KeyEdge, edges_to, key_edges
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.engine.partition_groups import GroupSource, PartitionGroup, with_groups
@@ -285,11 +286,12 @@ def _leaf(source: BaseSource, used: set[str], outputs: tuple[Output, ...] | None
 
     used: names of the columns that the query needs, besides those of the leaf's filters; in_key_order: its rows must come so.
     """
-    access = key_access(source.table, source.filters, source.positions)
+    constraints = ConstraintReader(source.table, source.positions)
+    access = primary_access(constraints, source.filters)
     if isinstance(source, GroupSource):
         return msgspec.structs.replace(_leaf_of(source, source.table, source.positions, access, used, outputs), group=source.group)
     is_indexed = source.table.indexes and not access.is_point
-    indexes = index_paths(source.table, source.filters, source.positions, source.names) if is_indexed else []
+    indexes = index_paths(constraints, source.filters, source.names) if is_indexed else []
     path = next((each for each in indexes if each.index.index_id == source.index_id and not in_key_order), None)
     if path is not None and used.intersection(source.positions) | column_names(path.access.residual) <= set(path.columns):
         return msgspec.structs.replace(_leaf_of(source, path.access.table, path.columns, path.access, used, outputs), index=path)

@@ -14,6 +14,7 @@ from dsdb.sql.ir.properties import window_calls
 from dsdb.sql.ir.relational import group_keys
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Scalar
+from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.select import LeafPlan
 from dsdb.sql.plan.estimates.index_statistics import index_statistics
@@ -45,7 +46,9 @@ class LeafEstimate:
             statistics = index_statistics(statistics, leaf.index)
         self._leaf, self._statistics, self._parameters = leaf, statistics, parameters
         self._names = dict(leaf.columns)
-        self._selectivity = Selectivity(leaf.table, {**leaf.positions, **self._names}, statistics, Assumptions(parameters))
+        self._selectivity = Selectivity(
+            ConstraintReader(leaf.table, {**leaf.positions, **self._names}), statistics, Assumptions(parameters)
+        )
         self._total, access = self._selectivity.rows, leaf.access
         self._conditions = list({id(each): each for each in (*access.taken, *leaf.filters)}.values())
         self.is_known = statistics is not None or seen_rows is not None

@@ -49,8 +49,8 @@ def _computed(table: TableStatistics, path: IndexPath) -> TableStatistics:
         # The sample is in key order: take rows at equal distances.
         sample = sample.take(pa.array([number * sample.num_rows // ROWS_MAX for number in range(ROWS_MAX)])).combine_chunks()
     nodes = [*path.predicate, *(expression for expression, _ in path.expressions)]
-    names = sorted(column_names(nodes))
-    rows = list(zip(*[_datums(sample, path.inputs[name]) for name in names])) if names else [()] * sample.num_rows
+    names, inputs = sorted(column_names(nodes)), path.inputs
+    rows = list(zip(*[_datums(sample, inputs[name]) for name in names])) if names else [()] * sample.num_rows
     places = {name: at for at, name in enumerate(names)}
     tests = [compile_scalar(condition, places) for condition in path.predicate]
     passing = [at for at, row in enumerate(rows) if all(test(row, ()) is True for test in tests)]
@@ -59,7 +59,7 @@ def _computed(table: TableStatistics, path: IndexPath) -> TableStatistics:
     kept, share = sample.take(pa.array(passing, pa.int64())).combine_chunks(), len(passing) / total
     described = {column.column_id: column for column in table.columns}
     if path.predicate:
-        for column in path.inputs.values():
+        for column in inputs.values():
             if field_name(column.column_id) in kept.column_names:
                 described[column.column_id] = _described(column, kept.column(field_name(column.column_id)), share)
     for column, (expression, _) in zip(expression_columns(path.index), path.expressions):

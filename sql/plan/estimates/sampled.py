@@ -13,6 +13,7 @@ from functools import reduce
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
@@ -32,9 +33,9 @@ from dsdb.sql.ir.scalars import (
     constant_of,
     is_constant,
 )
-from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
+from dsdb.sql.types.sql_type import NUMERIC, TypeName
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type, datums_to_arrow
+from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type, datums_to_arrow, field_name
 from dsdb.storage.errors import ValueRangeError
 
 FEW_ROWS = 200
@@ -48,18 +49,27 @@ class UnclearError(Exception):
 
 
 class SampledRows:
-    """A sample.  columns: the values and the type of each column, by the engine name that one use of its table gives it."""
+    """A sample.  arrays: its columns by their `field_name`.  positions: of the table's columns, by the engine names of one use."""
 
-    def __init__(self, row_count: int, columns: Mapping[str, tuple[pa.Array, SqlType]], parameters: Sequence[Datum]) -> None:
-        self.columns = columns
-        self.row_count = row_count
+    def __init__(
+        self, arrays: Mapping[str, pa.Array], table: TableDescriptor, positions: Mapping[str, int], parameters: Sequence[Datum]
+    ) -> None:
+        self.row_count = len(next(iter(arrays.values())))
+        self._arrays, self._columns, self._positions = arrays, table.columns, positions
         self._parameters = parameters
+
+    def has(self, name: str) -> bool:
+        """Tell whether the sample has a column."""
+        return name in self._positions and self._field(name) in self._arrays
+
+    def _field(self, name: str) -> str:
+        return field_name(self._columns[self._positions[name]].column_id)
 
     def column(self, name: str) -> pa.Array:
         """Return a column.  Raises UnclearError if the sample does not have it."""
-        if name not in self.columns:
+        if not self.has(name):
             raise UnclearError(name)
-        return self.columns[name][0]
+        return self._arrays[self._field(name)]
 
     def passing(self, condition: Scalar) -> pa.Array | None:
         """Say of each row whether it passes a bound condition, or NULL.  Return None if that takes more than whole columns."""
@@ -124,7 +134,8 @@ class SampledRows:
         # The sample is in key order: take rows at equal distances.
         places = pa.array([number * self.row_count // rows for number in range(rows)])
         try:
-            columns = [array_to_datums(layout_column(0, self.columns[name][1]), self.column(name).take(places)) for name in names]
+            layouts = [layout_column(0, self._columns[self._positions[name]].type) for name in names]
+            columns = [array_to_datums(layout, self.column(name).take(places)) for layout, name in zip(layouts, names)]
             test = compile_scalar(condition, {name: at for at, name in enumerate(names)})
             passed = sum(test(row, self._parameters) is True for row in zip(*columns))
         except (SqlError, ValueRangeError, KeyError) as error:

@@ -15,11 +15,13 @@ Invariants:
 
 import bisect
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from decimal import Decimal
 from functools import cached_property, partial, reduce
-from typing import Any, NamedTuple, TypeAlias
+from operator import attrgetter
+from typing import Any, TypeAlias
 
+import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -42,13 +44,12 @@ from dsdb.sql.ir.scalars import (
     conjuncts_of,
     disjuncts_of,
 )
-from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, constraint_of, values_for
+from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, ConstraintReader, Items, Value, values_for
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.assumptions import Assumptions, Measure, is_variable
 from dsdb.sql.plan.estimates.sampled import SampledRows, UnclearError
 from dsdb.sql.statistics.table import TableStatistics, has_histogram
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.row_arrow import field_name
 
 ROWS_DEFAULT = 1_000
 """Rows of a table without statistics."""
@@ -72,50 +73,63 @@ DistinctOf: TypeAlias = Callable[[str], float | None]
 """Gives the number of distinct values of a column of the statement, by its engine name."""
 
 
-class _Tested(NamedTuple):
+class _Tested(msgspec.Struct, frozen=True):
     """A condition.  passing: which sampled rows pass it; None if the sample cannot tell."""
 
     node: Scalar
     constraint: Constraint | None
     passing: pa.Array | None
+    is_joining: bool = False
+    """Whether it pins a column to that of an outer row."""
+    is_pattern: bool = False
+    """Whether its constraint has only the beginning of a pattern."""
 
-    @property
-    def is_joining(self) -> bool:
-        """Whether it pins a column to that of an outer row."""
-        return self.constraint is not None and bool(self.constraint.values) and any(map(_outer_column, self.constraint.operands))
 
-    @property
-    def is_pattern(self) -> bool:
-        """Whether its constraint has only the beginning of a pattern."""
-        return self.constraint is not None and not self.constraint.is_exact and call_of(self.node) is not None
+def _tested(node: Scalar, constraint: Constraint | None, passing: pa.Array | None) -> _Tested:
+    if constraint is None:
+        return _Tested(node, None, passing)
+    is_joining = bool(constraint.values) and any(map(_outer_column, constraint.operands))
+    return _Tested(node, constraint, passing, is_joining, not constraint.is_exact and call_of(node) is not None)
+
+
+_is_pattern = attrgetter("is_pattern")
 
 
 class Selectivity:
-    """The estimates for one use of a table.  columns: the position in the table of each engine name."""
+    """The estimates for one use of a table."""
 
     def __init__(
         self,
-        table: TableDescriptor,
-        columns: Mapping[str, int],
+        constraints: ConstraintReader,
         statistics: TableStatistics | None,
         assumptions: Assumptions,
         distinct_of: DistinctOf = lambda _: None,
     ) -> None:
-        self._table, self._columns = table, columns
+        self._table, self._constraints = constraints.table, constraints
         self._statistics, self._assumptions, self._distinct_of = statistics, assumptions, distinct_of
         self.rows = float(ROWS_DEFAULT if statistics is None else max(statistics.rows, 1))
         """Of the table."""
         self._tests: dict[int, _Tested] = {}
         self._shares: dict[tuple[int, ...], float] = {}
+        self._combined: dict[tuple[int, ...], float] = {}
         """Caches, by the ids of conditions.  `_tests` keeps these alive."""
 
     def share(self, conditions: Sequence[Scalar], *, of_spans: bool = False) -> float:
         """Return the share of the rows that pass all of some conditions.  of_spans: a pattern counts only by its beginning."""
+        if not conditions:
+            return 1.0
         tests = list(map(self._tested, conditions))
-        tests = [each._replace(passing=None) if of_spans and each.is_pattern else each for each in tests]
+        of_spans = of_spans and any(map(_is_pattern, tests))
+        if (key := (of_spans, *map(id, conditions))) not in self._combined:
+            self._combined[key] = self._of_all(tests, of_spans=of_spans)
+        return self._combined[key]
+
+    def _of_all(self, tests: Sequence[_Tested], *, of_spans: bool) -> float:
+        if of_spans:
+            tests = [msgspec.structs.replace(each, passing=None) if each.is_pattern else each for each in tests]
         # The share of a join's equality already leaves out the NULLs.
-        not_null = [Constraint(each.constraint.position) for each in tests if each.constraint and each.is_joining]
-        tests = [each for each in tests if each.constraint not in not_null]
+        if not_null := [Constraint(each.constraint.position) for each in tests if each.constraint and each.is_joining]:
+            tests = [each for each in tests if each.constraint not in not_null]
         sampled, unsampled, joining = 1.0, 1.0, [1.0]
         for group in _by_interval(tests):
             if all(each.passing is not None for each in group):
@@ -139,8 +153,11 @@ class Selectivity:
             return min(sum(shares) * len(access.branches) / len(shares), 1.0)
         return self.share(access.taken, of_spans=True)
 
-    def items(self, array: Items) -> float:
-        """Return the length of an array that pins a column."""
+    def values(self, pinning: Sequence[Value]) -> float:
+        """Return how many values a pinned column has, with the items of arrays."""
+        return max(sum([self._items(value) if isinstance(value, Items) else 1 for value in pinning]), 1)
+
+    def _items(self, array: Items) -> float:
         is_known = self._assumptions.knows(array.condition.operands[1])
         count = self._assumptions.peek(lambda parameters: len(values_for(array, parameters))) if is_known else None
         return ARRAY_ITEMS if count is None else max(count, 1)
@@ -152,7 +169,7 @@ class Selectivity:
 
     def sampled(self, name: str, conditions: Sequence[Scalar]) -> pa.Array | None:
         """Return a column's sampled values in the rows that pass some conditions, as far as the sample can tell; None if it lacks them."""
-        if self._sample is None or name not in self._sample.columns:
+        if self._sample is None or not self._sample.has(name):
             return None
         values, truths = self._sample.column(name), [each.passing for each in map(self._tested, conditions) if each.passing is not None]
         return values.filter(reduce(pc.and_kleene, truths)) if truths else values
@@ -163,9 +180,7 @@ class Selectivity:
     def _sample(self) -> SampledRows | None:
         if self._statistics is None or not (arrays := self._statistics.sample_columns):
             return None
-        fields = [(name, self._table.columns[position]) for name, position in self._columns.items()]
-        columns = {name: (arrays[key], each.type) for name, each in fields if (key := field_name(each.column_id)) in arrays}
-        return SampledRows(len(next(iter(arrays.values()))), columns, self._assumptions.values or ())
+        return SampledRows(arrays, self._table, self._constraints.columns, self._assumptions.values or ())
 
     def _is_testable(self, node: Scalar) -> bool:
         return self._sample is not None and len(own_nodes(node)) <= _TESTED_NODES_MAX and self._assumptions.may_evaluate(node)
@@ -173,7 +188,7 @@ class Selectivity:
     def _tested(self, node: Scalar) -> _Tested:
         if id(node) not in self._tests:
             passing = self._sample.passing(node) if self._sample is not None and self._is_testable(node) else None
-            self._tests[id(node)] = _Tested(node, constraint_of(node, self._table, self._columns), passing)
+            self._tests[id(node)] = _tested(*self._constraints.read(node), passing)
         return self._tests[id(node)]
 
     def _counted(self, test: _Tested) -> float | None:
@@ -216,7 +231,7 @@ class Selectivity:
     def _of_parts(self, conditions: Sequence[Scalar]) -> float:
         """Multiply the shares of the parts of a condition, which is tested on the sample as a whole."""
         for node in conditions:
-            self._tests.setdefault(id(node), _Tested(node, constraint_of(node, self._table, self._columns), None))
+            self._tests.setdefault(id(node), _tested(*self._constraints.read(node), None))
         return math.prod(map(self._of_group, _by_interval(list(map(self._tested, conditions)))))
 
     def _null_share(self, position: int) -> float:
@@ -264,7 +279,7 @@ class Selectivity:
         if value is NULL_VALUE:
             return null_share
         if isinstance(value, Items):
-            return self.items(value) * (EQUAL_SHARE if distinct is None else 1 / distinct)
+            return self._items(value) * (EQUAL_SHARE if distinct is None else 1 / distinct)
         # In a join, the fewer values of one side are taken to be among those of the other.
         outer = _outer_column(constraint.operands[0]) if len(constraint.operands) == 1 else None
         return EQUAL_SHARE if distinct is None else (1 - null_share) / max(distinct, (outer and self._distinct_of(outer)) or 1.0)

@@ -16,6 +16,7 @@ import dsdb.sql.plan.operators as ops
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.ir.scalars import Scalar, SortKey, routine_of
+from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import index_paths
 from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
@@ -57,8 +58,8 @@ class Describer:
         self._has_costs = has_costs
         is_qualified = len({name.relation for name in facts.names.values() if name.relation}) > 1
         self._columns = {
-            key: f"{quoted_name(relation)}.{quoted_name(name)}" if relation and is_qualified else quoted_name(name)
-            for key, (relation, name) in facts.names.items()
+            key: f"{quoted_name(own.relation)}.{quoted_name(own.name)}" if own.relation and is_qualified else quoted_name(own.name)
+            for key, own in facts.names.items()
         }
         """The text of each column."""
         self._subplans: dict[ops.Subplan, str] = {}
@@ -134,7 +135,8 @@ class Describer:
             node.details |= {"Rows Removed by Filter": counts.of_one_run(counts.rows_read - counts.rows)} if scan.conditions else {}
             node.details["Rows Read"] = counts.of_one_run(max(counts.rows_read, counts.rows_in_spans))
         conditions = scan.conditions if scan.index is None else ()
-        unusable = unusable_indexes(scan.table, index_paths(scan.table, conditions, positions) if conditions else (), conditions, positions)
+        paths = index_paths(ConstraintReader(scan.table, positions), conditions) if conditions else ()
+        unusable = unusable_indexes(scan.table, paths, conditions, positions)
         node.details |= {f"Unused Index {name}": reason for name, reason in unusable}
         self.scans.append((scan, self._as_stage(scan, node, own, unusable)))
         if scan.lock is None or scan.is_for_write:
@@ -364,7 +366,7 @@ class Describer:
 
     def _other(self, operator: ops.Operator, parameters: Parameters) -> Node:
         """Describe an operator that has PostgreSQL's name, and no details."""
-        parts = list(ops.parts_of(operator))
+        parts = operator.parts
         node = self._above(type(operator).__name__, [part for part in parts if isinstance(part, ops.Operator)], parameters)
         for part in parts:
             if isinstance(part, ops.Subplan):

@@ -1,6 +1,7 @@
 """What the rules know about their statement, and the ways in which they replace the conditions of a node."""
 
 import itertools
+import operator
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -10,7 +11,7 @@ from typing import TypeAlias
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.ir.properties import has_effects, has_volatile, reads_session
-from dsdb.sql.ir.relational import Block, CommonTable, Item, JoinSide, Relational, Select, TableInput, own_nodes
+from dsdb.sql.ir.relational import Block, CommonTable, Item, Relational, Select, TableInput, own_nodes
 from dsdb.sql.ir.rewriting import Tree, columns_in, find_relations
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, conjunction, conjuncts_of, constant
 from dsdb.sql.plan.assumptions import Assumptions
@@ -94,8 +95,9 @@ class Context:
             source.filters = change(source.filters)
         if not isinstance(node, Block):
             return node
-        joins = tuple([join if (on := changed(join.on, change)) is join.on else join._replace(on=on) for join in node.joins])
-        node = node if all(new is old for new, old in zip(joins, node.joins)) else replace(node, joins=joins)
+        for at, join in enumerate(node.joins):
+            if (on := changed(join.on, change)) is not join.on:
+                node = replace(node, joins=(*node.joins[:at], join._replace(on=on), *node.joins[at + 1 :]))
         if not isinstance(node, Select):
             return node
         # HAVING also makes a query grouped.
@@ -105,9 +107,13 @@ class Context:
 
 def preserved_items(select: Select) -> list[Item]:
     """Return the items that no outer join extends by NULLs."""
-    sides = [JoinSide.INNER, *[join.side for join in select.joins]]
-    last = max([at for at, side in enumerate(sides) if side.extends_left], default=0)
-    return [item for item, side in zip(select.items[last:], sides[last:]) if not side.extends_right]
+    items = [] if select.first is None else [select.first]
+    for item, side, _ in select.joins:
+        if side.extends_left:
+            items.clear()
+        if not side.extends_right:
+            items.append(item)
+    return items
 
 
 def group_columns(select: Select) -> set[str]:
@@ -121,4 +127,4 @@ def changed(condition: Scalar | None, change: Change) -> Scalar | None:
     if condition is None:
         return None
     new = change(list(old := conjuncts_of(condition)))
-    return condition if len(new) == len(old) and all(one is other for one, other in zip(new, old)) else conjunction(new)
+    return condition if len(new) == len(old) and all(map(operator.is_, new, old)) else conjunction(new)

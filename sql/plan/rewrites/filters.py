@@ -245,7 +245,7 @@ def imply_not_null(node: Relational, context: Context) -> Relational:
 
     FROM a JOIN b ON b.a_id = a.id     ─▶   … AND b.a_id IS NOT NULL         for an index of b WHERE a_id IS NOT NULL
     """
-    if not isinstance(node, Select):
+    if not isinstance(node, Select) or not (node.where or node.joins):
         return node
     certain = [*conjuncts_of(node.where), *[each for _, side, on in node.joins if side is JoinSide.INNER for each in conjuncts_of(on)]]
     for item in preserved_items(node) if certain else ():

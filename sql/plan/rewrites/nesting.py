@@ -102,7 +102,7 @@ def merge_sub_queries(node: Relational, context: Context) -> Relational:
 
     FROM a, LATERAL (SELECT b.x FROM b WHERE b.id = a.b_id) s WHERE s.x = 1     ─▶   FROM a JOIN b ON b.id = a.b_id WHERE b.x = 1
     """
-    if not isinstance(node, Select) or node.is_star:
+    if not isinstance(node, Select) or node.is_star or Derived not in map(type, node.items):
         return node
     # The items before a right or full join may be extended by NULLs.
     select, at = node, max([at for at, join in enumerate(node.joins, 1) if join.side.extends_left], default=0)

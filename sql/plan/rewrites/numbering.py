@@ -37,7 +37,7 @@ def limit_numbered_rows(node: Relational, context: Context) -> Relational:
     FROM (SELECT row_number() OVER (ORDER BY a) AS n FROM t) v WHERE n <= 5   ─▶   … FROM (SELECT … FROM t ORDER BY a LIMIT 5) …
     the same with rank() or dense_rank(), whose peers must stay               ─▶   … FROM t WHERE a <= (the fifth a) …
     """
-    if not isinstance(node, Select) or not any(isinstance(item, Derived) for item in node.items):
+    if not isinstance(node, Select) or Derived not in map(type, node.items):
         return node
     conditions = [*conjuncts_of(node.where), *[each for _, side, on in node.joins if side is JoinSide.INNER for each in conjuncts_of(on)]]
     bounds, items = dict(each for condition in conditions for each in _upper_bounds(condition)), node.items

@@ -67,6 +67,8 @@ def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) 
     done: dict[Relational, Relational] = {}
 
     def visit(node: Relational) -> Relational:
+        if isinstance(node, TableInput) and not (source := context.sources[node.name]).filters and source.policy is None:
+            return node  # rules change only the conditions of a table
         if node not in done:
             done[node] = _applied(RULES_AFTERWARDS, with_children(_applied(RULES, node, context), visit), context)
         return done[node]

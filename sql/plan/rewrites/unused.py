@@ -132,7 +132,7 @@ def remove_unused_columns(node: Relational, context: Context) -> Relational:
 
     SELECT id FROM (SELECT id, upper(name) FROM t) v     ─▶   SELECT id FROM (SELECT id FROM t) v
     """
-    if not isinstance(node, Select) or node.is_star or not any(isinstance(item, Derived) for item in node.items):
+    if not isinstance(node, Select) or node.is_star or Derived not in map(type, node.items):
         return node
     items = node.items
     named = [columns_in([item]) if len(items) > 1 else {} for item in items]

@@ -43,7 +43,6 @@ from dsdb.sql.plan.operators import (
     Unary,
     VirtualScan,
     Window,
-    parts_of,
     walk_plan,
 )
 from dsdb.sql.plan.tree.scalars import is_immediate, projected
@@ -244,5 +243,5 @@ def _pairs(operator: Operator, runs: float) -> float:
     inner = operator.inner if isinstance(operator, NestedLoop) else None
     return sum(
         _pairs(part.plan, each_row) if isinstance(part, Subplan) else _pairs(part, each_row if part is inner else runs)
-        for part in parts_of(operator)
+        for part in operator.parts
     )

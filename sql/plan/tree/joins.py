@@ -99,7 +99,8 @@ class From:
         self._scope, operands = scope, _operands(block)
         conditions = [*[part for _, kind, on in operands if kind is JoinKind.INNER for part in on], *where]
         names = frozenset(block.item_columns)
-        joined, self._last = list[Scalar](), list[Scalar]() if operands else conditions
+        joined: list[Scalar] = []
+        self._last = [] if operands else conditions
         for condition in conditions if operands else ():
             extra = as_join(condition, names, scope)
             operands += [] if extra is None else [(extra.item, JoinKind.INNER, [])]

@@ -39,12 +39,11 @@ from dsdb.sql.ir.scalars import (
     sorted_values,
     with_sorted_values,
 )
-from dsdb.sql.plan.access.constraints import Items
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.inverted_paths import InvertedPath, inverted_path
 from dsdb.sql.plan.access.key_order import KeyOrder, key_order
 from dsdb.sql.plan.access.nearest_paths import nearest_order
-from dsdb.sql.plan.access.spans import KeyAccess, key_access, skipping_access
+from dsdb.sql.plan.access.spans import KeyAccess, primary_access, skipping_access
 from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT, Selectivity
 from dsdb.sql.plan.operators import EngineWork, Estimate, Operator, Scan, Values
 from dsdb.sql.plan.rewrites.conditions import with_new_parts
@@ -84,7 +83,8 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
         return Values(columns=tuple(source.positions), estimate=Estimate(0.0, 0.0, is_single=True), rows=())
     if not source.is_stored:
         return plan_virtual_scan(source, scope, request)
-    awaited, immediate = list[Scalar](), list[Scalar]()
+    awaited: list[Scalar] = []
+    immediate: list[Scalar] = []
     for each in conditions:
         if is_immediate(each):
             immediate.append(plan_scalar(each, source.positions, scope))
@@ -139,6 +139,7 @@ class _TableReads:
         self._source, self._scope, self._request, self._awaited = source, scope, request, awaited
         used = scope.planning.used if request.columns is None else request.columns
         self._needed = {name for name in source.positions if name in used} | column_names(awaited).intersection(source.positions)
+        self._constraints = scope.planning.constraints(source)
         self.in_engine = EngineWork(0.0, 0.0)
         """The engine's scan in place of the cheapest plan."""
 
@@ -148,20 +149,19 @@ class _TableReads:
 
     def cheapest(self, conditions: Sequence[Scalar]) -> Operator:
         """Return the cheapest plan for planned conditions.  Raises NoOrderError."""
-        source, order = self._source, self._request.order
-        access = key_access(source.table, conditions, source.positions)
+        order, access = self._request.order, primary_access(self._constraints, conditions)
         if access.is_point and (access.is_single or not order):
             return self._by_keys(access)
         scans, rows = self._scans(conditions, order, access)
         self.in_engine = scans[0].in_engine if scans else self.in_engine
         plans: list[Operator] = [*scans]
-        if not scans or min(map(self._rank, scans))[0] > UNION_COST_MIN:
+        if Or in map(type, conditions) and (not scans or min(map(self._rank, scans))[0] > UNION_COST_MIN):
             plans += self._unions(conditions, rows)
         if not scans and order:
             plans += self._with_nulls_apart(conditions, rows) or self._by_distance(conditions, access)
         if not plans:
             raise NoOrderError
-        return min(plans, key=self._rank)
+        return plans[0] if len(plans) == 1 else min(plans, key=self._rank)
 
     def _rank(self, plan: Operator) -> tuple[float, int]:
         cost = plan.estimate.cost_of_first(self._request.rows)
@@ -183,15 +183,19 @@ class _TableReads:
         """Return the scans that give an order, and the rows that pass the conditions."""
         source, planning = self._source, self._scope.planning
         table, positions = source.table, source.positions
-        access = access or key_access(table, conditions, positions)
-        indexes, search = list[IndexPath](), None
+        access = access or primary_access(self._constraints, conditions)
+        paths, search = list(self._paths(access, None)), None
         if planning.options.uses_indexes and table.indexes:
             indexed = [plan_scalar(each, positions, self._scope) for each in self._awaited if may_match_index(each, self._scope)]
-            indexes = index_paths(table, [*conditions, *indexed], positions, source.names, planning.assumptions, sorted_values(order))
-            search = None if access.is_point else inverted_path(table, [*conditions, *indexed], positions, source.names)
-        paths = [*self._paths(access, None), *[path for index in indexes for path in self._paths(index.access, index)]]
-        rows = min(self._selectivity.rows * self._selectivity.share(conditions), *[path.read for path in paths])
-        rows = rows if any(map(is_correlated, conditions)) else max(rows, 1.0)
+            given, residual = [*conditions, *indexed], [*access.residual, *indexed]
+            for index in index_paths(self._constraints, given, source.names, planning.assumptions, sorted_values(order), residual):
+                paths += self._paths(index.access, index)
+            search = None if access.is_point else inverted_path(table, given, positions, source.names)
+        # Only the rows for one outer row are estimated below 1.
+        is_inner, rows = any(map(is_correlated, conditions)), min([path.read for path in paths])
+        if is_inner or rows > 1:
+            rows = min(rows, self._selectivity.rows * self._selectivity.share(conditions))
+        rows = rows if is_inner else max(rows, 1.0)
         work, scans = self._engine_work(paths, conditions), []
         for path in paths:
             if order and not path.access.is_single:
@@ -209,26 +213,25 @@ class _TableReads:
 
     def _paths(self, access: KeyAccess, index: IndexPath | None) -> Iterator[_Path]:
         """Yield the path by an access, and the one that skips over its next column if statistics tell how many values that has."""
-        planning, columns = self._scope.planning, self._source.positions if index is None else index.columns
-        is_used = index is None or index.is_narrowed or self._request.order
-        selectivity = planning.selectivity(self._source, index if is_used else None)
-        yield self._path(access, index, selectivity)
-        skipping, position = skipping_access(access, columns), access.next_position
-        if skipping is not None and position is not None:
+        planning = self._scope.planning
+        if index is None or index.is_narrowed or self._request.order:
+            yield self._path(access, index, planning.selectivity(self._source, index))
+        skipping = skipping_access(self._constraints if index is None else index.constraints, access)
+        if skipping is not None and (position := access.next_position) is not None:
             selectivity = planning.selectivity(self._source, index)
             if (skips := selectivity.distinct(access.table.columns[position].column_id)) is not None:
                 path = self._path(skipping, index and msgspec.structs.replace(index, access=skipping), selectivity)
                 yield msgspec.structs.replace(path, skips=skips)
 
     def _path(self, access: KeyAccess, index: IndexPath | None, selectivity: Selectivity) -> _Path:
-        def count(values: Sequence[object]) -> float:
-            return max(sum([selectivity.items(value) if isinstance(value, Items) else 1 for value in values]), 1)
-
-        spans = sum(math.prod(map(count, branch.equal)) for branch in access.branches or [access])
+        spans = 0.0
+        for branch in access.branches or [access]:
+            spans += math.prod(map(selectivity.values, branch.equal))
         return _Path(access, index, spans, spans if access.is_point else selectivity.rows * selectivity.share_of_spans(access))
 
     def _is_covering(self, path: _Path) -> bool:
-        return path.index is not None and (self._needed | column_names(path.access.residual)).issubset(path.index.columns)
+        held = None if path.index is None else path.index.columns.keys()
+        return held is not None and self._needed <= held and column_names(path.access.residual) <= held
 
     def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[Scalar]) -> EngineWork:
         """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
@@ -236,8 +239,11 @@ class _TableReads:
         usable = [path for path in usable if not path.skips and not any(map(is_correlated, path.access.taken))]
         total, best = self._selectivity.rows, min(usable, key=lambda path: (path.read, path.index is None), default=None)
         read, index = (total, None) if best is None else (min(total, best.read), best.index)
-        joining = [each for each in conditions if comparator_of(each) is Comparator.EQ or not is_correlated(each)]
-        pairs = total * self._selectivity.share(joining) if any(map(is_correlated, conditions)) else 0.0
+        pairs = 0.0
+        if any(map(is_correlated, conditions)):
+            pairs = total * self._selectivity.share(
+                [each for each in conditions if comparator_of(each) is Comparator.EQ or not is_correlated(each)]
+            )
         return EngineWork(
             read * max(len(self._needed | column_names(conditions)), 1), pairs, None if index is None else index.index.index_id
         )

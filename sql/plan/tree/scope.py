@@ -24,6 +24,7 @@ from dsdb.sql.ir.properties import has_effects, has_volatile, reads_session
 from dsdb.sql.ir.relational import Block, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import Tree, column_names, find_relations, nodes_in, relations_in
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar, SortKey, column, column_of
+from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.partition_groups import GROUPS_MAX, groups_of
@@ -149,6 +150,7 @@ class Planning:
         """Cache, by input name."""
         self._origins: dict[str, str] = {}
         """For each column that only renames another, the name of that."""
+        self._constraints: dict[BaseSource, ConstraintReader] = {}
         self._selectivities: dict[tuple[str, int], Selectivity] = {}
         self._numbers = itertools.count(1)
         for tree in trees:
@@ -189,6 +191,7 @@ class Planning:
     def finish(self) -> None:
         """Drop what only the search needed.  The plan keeps this object, for the stages of the engine."""
         self.assumptions.finish()
+        self._constraints.clear()
         self._selectivities.clear()
         self.own_reads.clear()
 
@@ -197,6 +200,7 @@ class Planning:
         other = copy.copy(self)
         other.assumptions, other.options = assumptions, self.options._replace(statistics_of=statistics_of)
         other.sources, other.statistics, other.own_reads, other._selectivities = dict(self.sources), {}, {}, {}
+        other._constraints = {}
         return other
 
     def scope(self) -> "Scope":
@@ -209,19 +213,25 @@ class Planning:
             return None
         return self.statistics.setdefault(table.table_id, (table, self.options.statistics_of(table)))[1]
 
+    def constraints(self, source: BaseSource) -> ConstraintReader:
+        """Return the reader of the conditions on a table."""
+        if source not in self._constraints:
+            self._constraints[source] = ConstraintReader(source.table, source.positions)
+        return self._constraints[source]
+
     def selectivity(self, source: BaseSource, index: IndexPath | None = None, *, is_blind: bool = False) -> Selectivity:
         """Return the estimator of a table, or of an index whose entries differ from its rows.  is_blind: without statistics."""
         if is_blind:
-            return Selectivity(source.table, source.positions, None, self.assumptions)
+            return Selectivity(self.constraints(source), None, self.assumptions)
         index = index if index is not None and (index.expressions or index.predicate) else None
         key = (source.input_name, 0 if index is None else index.index.index_id)
         if key not in self._selectivities:
             statistics = self.statistics_of(source.table)
             if index is None:
-                found = Selectivity(source.table, source.positions, statistics, self.assumptions, self.distinct)
+                found = Selectivity(self.constraints(source), statistics, self.assumptions, self.distinct)
             else:
                 own = statistics and index_statistics(statistics, index)
-                found = Selectivity(index.access.table, index.columns, own, self.assumptions, self.distinct)
+                found = Selectivity(index.constraints, own, self.assumptions, self.distinct)
                 found.rows *= PREDICATE_SHARE if index.predicate and own is statistics else 1.0
             self._selectivities[key] = found
         return self._selectivities[key]

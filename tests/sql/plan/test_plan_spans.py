@@ -13,6 +13,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDes
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.scalars import ParameterTypes, conjuncts_of
 from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.spans import SPANS_MAX, KeyAccess, key_access, skipping_access
 from dsdb.sql.table.table_rows import primary_key, rows_of
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName
@@ -179,7 +180,7 @@ def test_spans_and_remaining_condition_select_the_same_rows(parts: list[str], ta
     access = key_access(table, conjuncts_of(whole), POSITIONS)
     spans = access.spans(())
     assert all(not span.is_empty for span in spans)
-    skipping = skipping_access(access, POSITIONS)
+    skipping = skipping_access(ConstraintReader(table, POSITIONS), access)
     if skipping is not None:
         present = {row[access.next_position] for row in ROWS}
         access = skipping.with_skipped(sorted(present))
