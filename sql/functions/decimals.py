@@ -328,6 +328,14 @@ def _plain_result(operation: Callable[[Decimal, Decimal], Decimal], left: Decima
         return Decimal("NaN")  # as of Infinity - Infinity, or Infinity * 0
 
 
+def exact_sum(values: Sequence[Decimal]) -> Decimal:
+    """Add one or more numbers.  Raises NumericOutOfRangeError."""
+    try:
+        return check_digits(reduce(EXACT.add, values))
+    except decimal.InvalidOperation:
+        return Decimal("NaN")
+
+
 def _weight(value: Decimal) -> tuple[int, int]:
     """Return the position of a number's first group of four digits (0 just before the point), and the group's value."""
     weight = value.adjusted() // GROUP

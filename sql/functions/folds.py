@@ -49,6 +49,8 @@ def _adding(type_: SqlType) -> tuple[Callable[[list[Any]], Any], SqlType]:
     if type_.is_integer:
         return lambda values: Decimal(sum(values)), NUMERIC
     wide = DOUBLE if type_.is_float else type_.plain
+    if wide == NUMERIC:
+        return decimals.exact_sum, wide
     add = _operator(_ADDITIONS[wide.name], [wide, wide], wide)
     return lambda values: reduce(add, values), wide
 

@@ -23,7 +23,7 @@ from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
 from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN, write_scan
 from dsdb.sql.execute.operators.steps import filtering
-from dsdb.sql.execute.plans.compiler import PRODUCERS, WRITERS
+from dsdb.sql.execute.plans.compiler import PRODUCERS, WRITERS, compile_operator
 from dsdb.sql.execute.plans.query_plan import CompiledTree, QueryPlan
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.plan.engine.select import SelectPlan
@@ -33,12 +33,14 @@ from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Scan, Subplan
 from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
+from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import JSON, TEXT
+from dsdb.storage.python_source import recorded_texts
 
 
 class ExplainPlan:
@@ -79,6 +81,8 @@ class ExplainPlan:
         else:
             node = Node(title="Utility Statement")
         lines = [json_text(node, stages, options, seconds)] if options.is_json else text_of(node, options, seconds)
+        if options.has_code and isinstance(inner, QueryPlan):
+            lines = [*lines, *await run_in_thread(_code_lines, tree.root)]
         return Result("EXPLAIN", columns=plan_columns(options, execution.session), rows=[(line,) for line in lines], row_count=len(lines))
 
     async def _row_stages(self, root: Operator, node: Node, describer: Describer, execution: Execution) -> list[StageLines]:
@@ -142,6 +146,13 @@ class _Analysis:
         add_counts(stages, rows, seconds, report)
         self._compiler.count_run(query, rows, seconds)
         return result
+
+
+def _code_lines(root: Operator) -> list[str]:
+    """Return the lines of the functions that the operators of a plan become.  A function comes before those that it calls."""
+    with recorded_texts() as texts:
+        compile_operator.rows(root.by_rows if isinstance(root, Adaptive) else root)
+    return [line for text in dict.fromkeys(reversed(texts)) for line in ("", *text.splitlines())]
 
 
 def _first_in_engine(operator: Operator) -> Iterator[EngineQuery]:

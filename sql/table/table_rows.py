@@ -43,9 +43,7 @@ def picker(positions: Sequence[int]) -> Callable[[Sequence[Datum]], Row]:
     """Return a function that returns the values of a row at some positions, as fast as Python can."""
     if len(positions) > 1:
         return itemgetter(*positions)
-    if positions:
-        return itemgetter(slice(positions[0], positions[0] + 1))
-    return lambda row: ()
+    return itemgetter(slice(positions[0], positions[0] + 1) if positions else slice(0))
 
 
 T = TypeVar("T")

@@ -16,7 +16,9 @@ import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
 from functools import partial
 from itertools import islice
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, TypeVar, cast
+
+import msgspec
 
 from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
 from dsdb.sql.execute.operators.run import Run
@@ -34,7 +36,7 @@ _GET, _SCAN = "get", "scan"
 T = TypeVar("T")
 
 
-class _Read(NamedTuple):
+class _Read(msgspec.Struct):
     """kind: _GET for keys, _SCAN for spans, or the function for rows of arguments."""
 
     kind: str | VectorFunction
@@ -50,11 +52,13 @@ def suspend(message: object) -> Generator[object, Any, Any]:
 class _BatchedReader:
     """Implements `Reader` for runs that are in lockstep."""
 
-    def get(self, keys: Sequence[bytes]) -> Any:
-        return suspend(_Read(_GET, keys))
+    @types.coroutine
+    def get(self, keys: Sequence[bytes]) -> Generator[object, Any, Any]:
+        return (yield _Read(_GET, keys))
 
-    def scan_many(self, scans: Sequence[SpanScan]) -> Any:
-        return suspend(_Read(_SCAN, scans))
+    @types.coroutine
+    def scan_many(self, scans: Sequence[SpanScan]) -> Generator[object, Any, Any]:
+        return (yield _Read(_SCAN, scans))
 
 
 BATCHED = _BatchedReader()
@@ -86,9 +90,13 @@ async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Cor
         return [await work(rows[0], run)]
     batched = run.fork()
     batched.reader, batched.local = BATCHED, run.local
-    coroutines = [work(row, batched) for row in rows]
-    results: list[Any] = [None] * len(rows)
-    answers: list[tuple[int, Any]] = [(at, None) for at in range(len(rows))]
+    return await in_lockstep([work(row, batched) for row in rows], run)
+
+
+async def in_lockstep(coroutines: Sequence[Coroutine[Any, Any, T]], run: Run) -> list[T]:
+    """Run coroutines that read through BATCHED to their ends, and return their results.  run: makes their reads."""
+    results: list[Any] = [None] * len(coroutines)
+    answers: list[tuple[int, Any]] = list(enumerate(results))
     try:
         while answers:
             asked: dict[str | VectorFunction, list[tuple[int, Sequence[Any]]]] = {_GET: [], _SCAN: []}

@@ -1,12 +1,12 @@
 """Reads a partitioned table: prunes, and runs the plan of each leaf that is left."""
 
 from collections.abc import Awaitable, Sequence
-from functools import partial
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.execute.operators.batching import RUNS_MAX
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
-from dsdb.sql.execute.operators.sets import merging
+from dsdb.sql.execute.operators.sets import is_simple_scan, merging, one_after_another
 from dsdb.sql.plan.operators import Operator, PartitionScan
 
 COMPILED_MAX = 8_192
@@ -17,35 +17,37 @@ LEAF_COST = 20
 
 def compile_partition_scan(scan: PartitionScan, compile_: Compile) -> Producer:
     """Compile the scan of a partitioned table."""
-    compiled: dict[Operator, Producer] = {}
+    compiled: dict[Operator, tuple[Producer, bool]] = {}
     merge = merging(scan.order, scan.columns, compile_) if scan.order else None
 
-    def producer(leaf: TableDescriptor, run: Run) -> Producer:
+    def plan_of(leaf: TableDescriptor, run: Run) -> tuple[Producer, bool]:
+        """Return the plan of a leaf, and whether it is a simple scan."""
         plan = scan.plans.plan(leaf, None if run.meter.is_heavy else run.values, run.execution.services.statistics.of)
         if plan not in compiled:
             if len(compiled) >= COMPILED_MAX:
                 compiled.clear()
-            compiled[plan] = compile_(plan)
+            compiled[plan] = compile_(plan), is_simple_scan(plan)
         return compiled[plan]
-
-    async def read(leaf: TableDescriptor, run: Run, consume: Consumer, wanted: int) -> int:
-        if run.meter.spend(LEAF_COST):
-            await run.pause()
-        return await producer(leaf, run)(run, consume, wanted)
 
     async def of_several(leaves: Sequence[TableDescriptor], run: Run, consume: Consumer, wanted: int) -> int:
         in_turn = scan.in_turn(leaves)
-        if in_turn is None:
-            assert merge is not None, "it has an order"
-            return await merge([partial(read, leaf) for leaf in leaves], run, consume, wanted)
-        for leaf in in_turn:
+        # Leaves are planned and read together only if the consumer is expected to need them all.
+        size = len(leaves) if in_turn is None else RUNS_MAX if scan.sample.estimate.rows * len(leaves) <= wanted else 1
+        for at in range(0, len(leaves), size):
             if wanted <= 0:
                 break
-            wanted = await read(leaf, run, consume, wanted)
+            sources, are_simple = [], True
+            for leaf in (in_turn or leaves)[at : at + size]:
+                if run.meter.spend(LEAF_COST):
+                    await run.pause()
+                source, is_simple = plan_of(leaf, run)
+                sources.append(source)
+                are_simple &= is_simple
+            wanted = await (merge if merge and in_turn is None else one_after_another)(sources, are_simple, run, consume, wanted)
         return wanted
 
     def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
         leaves = scan.pruning.leaves(run.values)
-        return producer(leaves[0], run)(run, consume, wanted) if len(leaves) == 1 else of_several(leaves, run, consume, wanted)
+        return plan_of(leaves[0], run)[0](run, consume, wanted) if len(leaves) == 1 else of_several(leaves, run, consume, wanted)
 
     return produce

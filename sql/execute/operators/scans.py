@@ -55,6 +55,7 @@ BYTES_OF_ROW = 256
 """This many bytes of values cost as much as a row."""
 
 _ReadNext: TypeAlias = Callable[[list[Any], int, Run], Awaitable[tuple[list[bytes], list[Any]]]]
+KeyFinder: TypeAlias = Callable[[Sequence[Datum]], list[bytes]]
 _value_of = itemgetter(1)
 
 
@@ -85,9 +86,9 @@ def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[
 def _write_keys(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
     """Write the read of whole keys.  The consumer gets stored rows."""
     source, access = pipeline.source, reader.scan.access
-    own = source.bind(reader, "scan")
+    own, find = source.bind(reader, "scan"), source.bind(access.key_finder(), "keys")
     keys = source.assign(
-        f"await {own}.many_keys(run)" + ("" if access.has_array else f" if run.meter.is_heavy else {own}.keys(run.values)")
+        f"await {own}.many_keys({find}, run)" + ("" if access.has_array else f" if run.meter.is_heavy else {find}(run.values)")
     )
     with source.block(f"if {keys}"):
         stored = source.assign(f"[*filter(None, await run.reader.get({keys}))]", "stored")
@@ -100,7 +101,8 @@ def _write_spans(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
     """Write the read of spans.  The consumer gets stored rows."""
     source, wanted = pipeline.source, flow.wanted
     own, spans, read, stored = source.bind(reader, "scan"), source.local("spans"), source.local("read"), source.local("stored")
-    one_span = "" if reader.one_span is None else f" if run.meter.is_heavy else ({own}.one_span(run.values), {own}.next)"
+    find = reader.scan.access.span_finder()
+    one_span = "" if find is None else f" if run.meter.is_heavy else ({source.bind(find, 'span')}(run.values), {own}.next)"
     source.line(f"{spans}, {read} = await {own}.all_spans(run){one_span}")
     count, first_wanted, total = (
         source.assign(f"{own}.first_count({wanted}, run)", "count"),
@@ -169,7 +171,6 @@ class ScanReader:
         self.decode = (self._entries if scan.is_covering else self._rows).decoder(scan.wanted)
         self.row_keys = None if scan.index is None or scan.is_covering else self._compile_row_keys(scan.index)
         """Returns the keys of the rows for some entries that the conditions on entries keep."""
-        self.keys, self.one_span = scan.access.key_finder(), scan.access.span_finder()
         self.counter = _counter_of(scan)
         self._has_array = scan.access.has_array
 
@@ -184,11 +185,11 @@ class ScanReader:
         function: Callable[[Sequence[bytes], Sequence[Datum]], list[bytes]] = source.function()
         return function
 
-    async def many_keys(self, run: Run) -> list[bytes]:
+    async def many_keys(self, keys: KeyFinder, run: Run) -> list[bytes]:
         """Return whole keys, of any number and size.  Up to SPANS_MAX cost nothing, because the engine would not read them faster."""
         if self._has_array:
             self._spend_on_list(run)
-        return await run_in_thread(self.keys, run.values) if run.meter.is_heavy else self.keys(run.values)
+        return await run_in_thread(keys, run.values) if run.meter.is_heavy else keys(run.values)
 
     def _spend_on_list(self, run: Run) -> None:
         count = self.scan.access.count_prefixes(run.values)
@@ -308,17 +309,17 @@ class _LockingScan:
         assert scan.lock is not None, "the caller has checked it"
         self._scan, self._wait, self._reader = scan, scan.lock, reader
         self._passing = filtering(scan.conditions, scan.columns, compile_) if scan.conditions else None
-        self._has_array = scan.access.has_array
+        self._keys, self._has_array = scan.access.key_finder(), scan.access.has_array
 
     async def rows(self, run: Run) -> list[Row]:
         """Return the rows that satisfy the conditions."""
         scan, reader, execution, strength = self._scan, self._reader, run.execution, self._scan.strength
-        keys = await reader.many_keys(run) if self._has_array or run.meter.is_heavy else reader.keys(run.values)
+        keys = await reader.many_keys(self._keys, run) if self._has_array or run.meter.is_heavy else self._keys(run.values)
         if not keys:
             return []
         is_weak, has_conditions = execution.is_weak, self._passing is not None
         if scan.is_for_write and execution.next_parameters and not (is_weak and has_conditions):
-            await lock_ahead(execution, reader.keys, deletes=strength is LockStrength.UPDATE)
+            await lock_ahead(execution, self._keys, deletes=strength is LockStrength.UPDATE)
         if is_weak:
             found = await lock_matching(execution, keys, partial(self._matching, run), strength, self._wait, has_conditions=has_conditions)
             locked: Collection[bytes] = found

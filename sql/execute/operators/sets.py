@@ -7,43 +7,66 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 
-from dsdb.sql.execute.operators.batching import fill_once
+from dsdb.sql.execute.operators.batching import RUNS_MAX, fill_once
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.groups import sorter
-from dsdb.sql.execute.operators.pulling import PulledRows
+from dsdb.sql.execute.operators.long_values import may_lengthen
+from dsdb.sql.execute.operators.pulling import PulledRows, pull_together
+from dsdb.sql.execute.operators.read_ahead import is_plain
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key, projecting
-from dsdb.sql.ir.scalars import SortKey
-from dsdb.sql.plan.operators import Append, CteScan, RecursiveUnion, SetOperation, With
-from dsdb.sql.plan.tree.scalars import RUN_COST
+from dsdb.sql.ir.scalars import Scalar, SortKey
+from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Operator, Project, RecursiveUnion, Scan, SetOperation, With
+from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row
 
 
 def compile_append(append: Append, compile_: Compile) -> Producer:
     """Compile UNION ALL."""
-    sources = list(map(compile_, append.sources))
+    sources, are_simple = list(map(compile_, append.sources)), all(map(is_simple_scan, append.sources))
     if append.order:
-        return partial(merging(append.order, append.columns, compile_), sources)
+        return partial(merging(append.order, append.columns, compile_), sources, are_simple)
+    return lambda run, consume, wanted: one_after_another(sources, are_simple and wanted > ALL // 2, run, consume, wanted)
 
-    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        for source in sources:
-            if wanted > 0:
-                wanted = await source(run, consume, wanted)
-        return wanted
 
-    return produce
+def is_simple_scan(operator: Operator) -> bool:
+    """Tell whether a plan only scans and computes, so that it may begin early and share its first requests with others."""
+    scalars: list[Scalar] = []
+    while isinstance(operator, Filter | Project | Limit):
+        counts = filter(None, (operator.limit, operator.offset)) if isinstance(operator, Limit) else ()
+        scalars += operator.conditions if isinstance(operator, Filter) else operator.values if isinstance(operator, Project) else counts
+        operator = operator.source
+    if not isinstance(operator, Scan) or not is_plain(operator):
+        return False
+    return all(map(is_immediate, scalars := [*scalars, *operator.conditions])) and not may_lengthen(scalars)
+
+
+async def one_after_another(sources: Sequence[Producer], share_requests: bool, run: Run, consume: Consumer, wanted: int) -> int:
+    """Give the rows of some sources.  share_requests: as for `pull_together`."""
+    for at in range(0, len(sources), size := RUNS_MAX if share_requests else 1):
+        if wanted <= 0:
+            break
+        if len(part := sources[at : at + size]) == 1:
+            wanted = await part[0](run, consume, wanted)
+            continue
+        async with AsyncExitStack() as stack:
+            for source, first in (await pull_together(part, stack, run, wanted, share_requests=True)).items():
+                rows = first
+                while rows and wanted > 0 and (wanted := await consume(rows)) > 0:
+                    rows = await source.next(wanted)
+    return wanted
 
 
 def merging(
     order: Sequence[SortKey], columns: Sequence[str], compile_: Compile
-) -> Callable[[Sequence[Producer], Run, Consumer, int], Awaitable[int]]:
+) -> Callable[[Sequence[Producer], bool, Run, Consumer, int], Awaitable[int]]:
     """Merge sorted sources: sort their present batches together, and give the rows up to the end of the first batch that ends."""
     keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
 
-    async def produce(sources: Sequence[Producer], run: Run, consume: Consumer, wanted: int) -> int:
+    async def produce(sources: Sequence[Producer], share_requests: bool, run: Run, consume: Consumer, wanted: int) -> int:
         async with AsyncExitStack() as stack:
-            waiting: dict[PulledRows, Sequence[Row]] = {await stack.enter_async_context(PulledRows(each, run)): () for each in sources}
+            waiting = await pull_together(sources, stack, run, wanted, share_requests=share_requests)
             while wanted > 0:
                 waiting = {source: found for source, rows in waiting.items() if (found := rows or await source.next(wanted))}
                 if not waiting:

@@ -25,7 +25,7 @@ from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
 from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
-from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
+from dsdb.sql.execute.operators.run import ALL, Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
 from dsdb.sql.functions.sessions.object_functions import FETCHING_FUNCTIONS
@@ -75,7 +75,10 @@ class CompiledTree:
         self.adds_nextval = root is not self.root
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
         self.in_engine = root.in_engine if isinstance(root, Adaptive) else root if isinstance(root, EngineQuery) else None
-        self.by_rows = compile_operator(root) if self.in_engine is None else None
+        is_short = self.in_engine is None and root.estimate.is_single and query.modify is None and not query.effects.writes
+        self.short = compile_operator.rows(root) if is_short else None
+        """Returns a result that never needs to wait in a file."""
+        self.by_rows = compile_operator(root) if self.in_engine is None and not is_short else None
 
     @cached_property
     def whole(self) -> Producer:
@@ -183,13 +186,17 @@ class QueryPlan:
             execution.release_catalog()
         if tree.adds_nextval:
             return await self._result_with_nextval(tree, run)
-        if tree.by_rows is not None:
+        found: list[Row] | pa.Table | None
+        if tree.short is not None:
+            found = await tree.short(run, ALL)
+        elif tree.by_rows is not None:
             found = await gathered(tree.by_rows, run, self.columns)
-            if isinstance(found, list):
-                return await self._counted(found, execution) if self._makes_long_values else self._of_rows(found)
+        else:
+            found = None if tree.trials is None else await tree.trials.rows(run)
+        if isinstance(found, list):
+            return await self._counted(found, execution) if self._makes_long_values else self._of_rows(found)
+        if found is not None:
             return self._of_table(found)
-        if tree.trials is not None and (rows := await tree.trials.rows(run)) is not None:
-            return await self._counted(rows, execution) if self._makes_long_values else self._of_rows(rows)
         if is_statement and self.is_reading:
             await execution.check_and_release_catalog()
         assert tree.in_engine is not None, "one of the executors runs it"

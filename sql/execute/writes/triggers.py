@@ -10,7 +10,6 @@ Not here: storing the rows between the triggers (`dsdb.sql.execute.writes.writin
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import NoReturn
 
 import msgspec
 import trio
@@ -25,10 +24,10 @@ from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, TriggerProtocolError, UndefinedColumnError
 from dsdb.sql.execute.operators.engine_runs import table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, positions_of
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.functions.search.conversion import to_tsvector
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.plan.operators import Operator
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.client_tables import GivenTable
@@ -218,9 +217,8 @@ def _by_command(triggers: Sequence[Trigger], timing: str, *, is_row: bool) -> di
     return {command: found for command in COMMANDS if (found := [each for each in chosen if each.command == command])}
 
 
-def no_query(operator: Operator) -> NoReturn:
-    """Stand in for the compiler of operators, where scalars have no sub-query: in the condition of a trigger, or a default."""
-    raise AssertionError(operator)
+no_query = Compiler({}, {})
+"""Stands in for the compiler of operators, where scalars have no sub-query: in the condition of a trigger, or a default."""
 
 
 async def fire_built_in(

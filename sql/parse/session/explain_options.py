@@ -6,7 +6,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import switch_of, take_options
 
-_OPTIONS = frozenset({"format", "analyze", "costs", "timing", "summary", "verbose", "buffers", "settings", "wal"})
+_OPTIONS = frozenset({"format", "code", "analyze", "costs", "timing", "summary", "verbose", "buffers", "settings", "wal"})
 """The last four change nothing, because plans always have these details or never."""
 
 
@@ -18,6 +18,8 @@ class ExplainOptions(msgspec.Struct, frozen=True, kw_only=True):
     has_costs: bool = True
     has_timing: bool = True
     has_summary: bool = True
+    has_code: bool = False
+    """Whether the Python source of the row executor follows the plan."""
 
 
 def take_explain_options(parser: Parser) -> ExplainOptions:
@@ -34,5 +36,14 @@ def take_explain_options(parser: Parser) -> ExplainOptions:
     for name in ("wal", "timing"):
         if given.get(name) and not analyze:
             raise InvalidParameterError(f"EXPLAIN option {name.upper()} requires ANALYZE")
+    if given.get("code") and form == "JSON":
+        raise InvalidParameterError("EXPLAIN option CODE requires FORMAT TEXT")
     has_costs, has_timing, has_summary = (given.get(name, True) for name in ("costs", "timing", "summary"))
-    return ExplainOptions(analyze=analyze, is_json=form == "JSON", has_costs=has_costs, has_timing=has_timing, has_summary=has_summary)
+    return ExplainOptions(
+        analyze=analyze,
+        is_json=form == "JSON",
+        has_costs=has_costs,
+        has_timing=has_timing,
+        has_summary=has_summary,
+        has_code=given.get("code", False),
+    )
