@@ -364,6 +364,9 @@ class ScalarWriter:
             return self.source.bind(places.of(()), "places")
         return f"{self.source.bind(places.of, 'places')}({self.parameters})"
 
+    def _cast(self, node: Cast) -> str:
+        return self._converted(node.operands[0], cast_function(node.operands[0].type, node.type, explicit=node.is_explicit))
+
     def _not(self, node: Not) -> str:
         term = self.write(node.operands[0])
         return self._strict(node.operands, [term], f"not {term}")
@@ -379,9 +382,7 @@ _WRITERS: dict[type[Scalar], Callable[[ScalarWriter, Any], str]] = {
     Case: ScalarWriter._case,
     Coalesce: ScalarWriter._coalesce,
     IsNull: lambda writer, node: writer.source.assign(f"{writer.write(node.operands[0])} is None"),
-    Cast: lambda writer, node: writer._converted(
-        *node.operands, cast_function(node.operands[0].type, node.type, explicit=node.is_explicit)
-    ),
+    Cast: ScalarWriter._cast,
     ChosenParameter: lambda writer, node: writer.source.assign(f"{writer.parameters}[{writer.write(node.operands[0])} - 1]"),
 }
 

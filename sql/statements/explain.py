@@ -78,11 +78,10 @@ class ExplainPlan:
             describer = Describer(facts, has_costs=options.has_costs)
             node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
             stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
+            code = await run_in_thread(_code_lines, tree.root) if options.has_code else []
         else:
-            node = Node(title="Utility Statement")
-        lines = [json_text(node, stages, options, seconds)] if options.is_json else text_of(node, options, seconds)
-        if options.has_code and isinstance(inner, QueryPlan):
-            lines = [*lines, *await run_in_thread(_code_lines, tree.root)]
+            node, code = Node(title="Utility Statement"), []
+        lines = [json_text(node, stages, options, seconds)] if options.is_json else [*text_of(node, options, seconds), *code]
         return Result("EXPLAIN", columns=plan_columns(options, execution.session), rows=[(line,) for line in lines], row_count=len(lines))
 
     async def _row_stages(self, root: Operator, node: Node, describer: Describer, execution: Execution) -> list[StageLines]:
