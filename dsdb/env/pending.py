@@ -7,14 +7,34 @@ Invariants:
 - Cancelling the waiting task does not affect the task that settles it.
 """
 
-from collections.abc import Callable
+import types
+from collections.abc import Callable, Generator
 from typing import Any, Generic, TypeVar
 
 import msgspec
+import outcome
 import trio
 
 T = TypeVar("T")
 U = TypeVar("U")
+
+
+def wait_message(abort: Callable[[object], trio.lowlevel.Abort]) -> object:
+    """Return what `trio.lowlevel.wait_task_rescheduled` yields to the scheduler.  Tasks can `park` with it any number of times."""
+    return trio.lowlevel.wait_task_rescheduled(abort).send(None)  # noqa: ASYNC105 (runs only up to its yield)
+
+
+@types.coroutine
+def park(message: object) -> "Generator[object, outcome.Outcome[None] | None, None]":
+    """Wait as `trio.lowlevel.wait_task_rescheduled` does, but allocate nothing.  The task may be continued without an outcome."""
+    woken_by = yield message
+    if woken_by is not None:
+        woken_by.unwrap()
+
+
+_CANCELLABLE = wait_message(lambda _: trio.lowlevel.Abort.SUCCEEDED)
+_SHIELDED = wait_message(lambda _: trio.lowlevel.Abort.FAILED)
+_NO_OUTCOME: Any = None
 
 
 class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
@@ -24,7 +44,7 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
     _value: Any = None
     _error: Exception | None = None
     _task: trio.lowlevel.Task | None = None
-    """The task parked in `wait`."""
+    """The task that has parked in `wait`.  It waits while this object is its `custom_sleep_data`, which trio clears at a cancellation."""
     _callback: "Callable[[Pending[T]], None] | None" = None
 
     def settle(self, value: T) -> None:
@@ -32,9 +52,9 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         if self.is_settled:
             return
         self.is_settled, self._value = True, value
-        if self._task is not None:
-            task, self._task = self._task, None
-            trio.lowlevel.reschedule(task)
+        task, self._task = self._task, None
+        if task is not None and task.custom_sleep_data is self:
+            trio.lowlevel.reschedule(task, _NO_OUTCOME)
         elif self._callback is not None:
             callback, self._callback = self._callback, None
             callback(self)
@@ -85,20 +105,13 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         """Wait for the result, then act as `result`.  It is no checkpoint if the result has arrived."""
         if not self.is_settled:
             self._task = trio.lowlevel.current_task()
-            await trio.lowlevel.wait_task_rescheduled(self._abort)
+            self._task.custom_sleep_data = self
+            await park(_CANCELLABLE)
         return self.result()
 
     async def wait_settled(self, *, is_shielded: bool = False) -> None:
         """Wait for the result, and leave it for `peek` or `wait`.  is_shielded: wait in spite of a cancellation."""
         if not self.is_settled:
             self._task = trio.lowlevel.current_task()
-            await trio.lowlevel.wait_task_rescheduled(_refuse_abort if is_shielded else self._abort)
-
-    def _abort(self, _: object) -> trio.lowlevel.Abort:
-        # A task whose park was cancelled must never be rescheduled.
-        self._task = None
-        return trio.lowlevel.Abort.SUCCEEDED
-
-
-def _refuse_abort(_: object) -> trio.lowlevel.Abort:
-    return trio.lowlevel.Abort.FAILED
+            self._task.custom_sleep_data = self
+            await park(_SHIELDED if is_shielded else _CANCELLABLE)

@@ -23,16 +23,15 @@ import itertools
 import select
 import socket
 import sys
-import types
 from collections import deque
-from collections.abc import Awaitable, Callable, Generator, Iterator, Sized
+from collections.abc import Awaitable, Callable, Iterator, Sized
 from contextlib import contextmanager
 from typing import Any
 
 import outcome
 import trio
 
-from dsdb.env.pending import Pending
+from dsdb.env.pending import Pending, park, wait_message
 
 # The flags of epoll, which `select` has on Linux only.
 _IN, _OUT, _ERROR, _HUNG_UP, _PEER_CLOSED, _EDGES = 0x1, 0x4, 0x8, 0x10, 0x2000, 1 << 31
@@ -109,10 +108,6 @@ class DirectRuns:
             yield
         finally:
             self.tasks.discard(task)
-
-    def wait_message(self, abort: Callable[[object], trio.lowlevel.Abort]) -> object:
-        """Return what `trio.lowlevel.wait_task_rescheduled` yields.  A task can yield it any number of times."""
-        return self._wait(abort)
 
     def run_woken(self) -> None:
         """Make a step of each task at the head of trio's run queue that may run directly."""
@@ -273,7 +268,7 @@ class Watch:
         """The socket may be readable, and the kernel will not report that again."""
         self._has_ended = False
         """The peer has closed its side.  The kernel reports that once, maybe together with the last bytes."""
-        self._waiting = poller.direct.wait_message(self._abort_read) if poller.direct.is_possible else None
+        self._waiting = wait_message(self._abort_read)
         try:
             poller.register(self._file, _READING)
         except FileExistsError:
@@ -295,9 +290,7 @@ class Watch:
         if self._is_missed or self._has_ended:
             self._report_again()
         self._reader, self._read = trio.lowlevel.current_task(), read
-        if self._waiting is None:
-            return trio.lowlevel.wait_task_rescheduled(self._abort_read)  # noqa: ASYNC105 (the caller awaits it)
-        return _wait(self._waiting)
+        return park(self._waiting)
 
     async def wait_writable(self) -> None:
         """Wait until the socket takes more bytes.  Raises ClosedResourceError."""
@@ -366,11 +359,3 @@ class Watch:
     def _abort_write(self, _: object) -> trio.lowlevel.Abort:
         self._writer = None
         return trio.lowlevel.Abort.SUCCEEDED
-
-
-@types.coroutine
-def _wait(message: object) -> "Generator[object, outcome.Outcome[None] | None, None]":
-    """Wait as `trio.lowlevel.wait_task_rescheduled` does.  A direct run continues it without an outcome."""
-    woken_by = yield message
-    if woken_by is not None:
-        woken_by.unwrap()

@@ -56,3 +56,23 @@ def test_a_shielded_wait_outlasts_a_cancellation_and_leaves_the_error() -> None:
             assert not scope.cancelled_caught
 
     trio.run(main)
+
+
+def test_a_late_result_goes_to_the_callback_and_ends_no_other_wait_of_the_task() -> None:
+    async def main() -> None:
+        abandoned, awaited, told = Pending(), Pending(), []
+
+        async def settle_both() -> None:
+            for pending in (abandoned, awaited):
+                await trio.testing.wait_all_tasks_blocked()
+                pending.settle(1)
+
+        with trio.move_on_after(0):
+            await abandoned.wait()
+        abandoned.when_settled(told.append)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(settle_both)
+            assert await awaited.wait() == 1
+        assert told == [abandoned]
+
+    trio.run(main)
