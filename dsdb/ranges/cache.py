@@ -12,7 +12,7 @@ Invariants:
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Sequence
 
-from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import RangeId, StoreId
 
 ENTRIES_MAX = 100_000
@@ -22,13 +22,15 @@ ENTRIES_MAX = 100_000
 class CachedRange:
     """A descriptor and the store that probably holds the lease (None: not known)."""
 
-    __slots__ = ("desc", "end_key", "leaseholder", "start_key")
+    __slots__ = ("desc", "end_key", "leaseholder", "on_store", "start_key")
 
     def __init__(self, desc: RangeDescriptor, leaseholder: StoreId | None) -> None:
         self.desc = desc
         self.start_key = desc.start_key
         self.end_key = desc.end_key
         self.leaseholder = leaseholder
+        self.on_store: dict[StoreId | None, ReplicaDescriptor] = {replica.store_id: replica for replica in desc.replicas}
+        """The replicas by their stores."""
 
     def keys_among(self, keys: Sequence[bytes]) -> Sequence[bytes]:
         """Return those of some keys (ascending) that the range holds."""

@@ -159,10 +159,7 @@ class Router:
         Raises KvError for all other errors of the range.
         """
         entry = self.cache.lookup(key)
-        if entry is None or entry.leaseholder is None:
-            return None
-        replica = entry.desc.replica_on(entry.leaseholder)
-        if replica is None or replica.node_id != self.node_id:
+        if entry is None or (replica := entry.on_store.get(entry.leaseholder)) is None or replica.node_id != self.node_id:
             return None
         try:
             return self._local.try_serve(make(entry.desc))
@@ -185,7 +182,7 @@ class Router:
 
     def begin_at(self, entry: CachedRange, request: Request, deadline_s: float) -> FirstTry | None:
         """Do the same as `begin`, for a request to a range that was just found in the cache."""
-        target = None if entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
+        target = entry.on_store.get(entry.leaseholder)
         if target is None or type(request) in _LATER_TYPES or (isinstance(request, _Read) and request.any_replica):
             return None
         now = self.clock.now()
@@ -489,7 +486,7 @@ class _Search:
 
     def next_replica(self, entry: CachedRange) -> ReplicaDescriptor:
         """Return the replica to ask: the leaseholder if it is known, else the voters in turn."""
-        replica = entry.desc.replica_on(entry.leaseholder) if entry.leaseholder is not None else None
+        replica = entry.on_store.get(entry.leaseholder)
         if replica is None:
             voters = entry.desc.voters
             replica = voters[self._turn % len(voters)]

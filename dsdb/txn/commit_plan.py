@@ -13,7 +13,7 @@ from dsdb.kv.requests import ReadReply, ReadRequest, RefreshRequest, Write
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.key_reads import READ_KEYS_MAX
+from dsdb.txn.range_reads import READ_KEYS_MAX
 from dsdb.txn.sender import Sender
 
 REFRESH_SPANS_MAX = 1_000

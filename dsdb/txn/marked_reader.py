@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.storage.keys import Span
 from dsdb.txn.buffer import Mark, Overlay
-from dsdb.txn.span_scans import ScanAsked
+from dsdb.txn.range_reads import ScanAsked
 
 
 class ReadsAtMarks(Protocol):
@@ -48,7 +48,7 @@ class MarkedReader:
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         """Read keys and values of a span, in ascending or descending key order."""
-        return (await self._txn.scan_many([(span, limit, reverse)], self._mark))[0]
+        return (await self._txn.scan_many([(span, limit, reverse, False)], self._mark))[0]
 
     async def scan_many(self, scans: Sequence[SpanScan]) -> list[list[tuple[bytes, bytes]]]:
         """Read several spans."""

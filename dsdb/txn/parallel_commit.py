@@ -43,8 +43,8 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.key_reads import KeyReads
 from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, lost_error, port_error, unknown_outcome
+from dsdb.txn.range_reads import RangeReads
 from dsdb.txn.read_spans import merge, spans_of_keys
 from dsdb.txn.sender import Groups, Sender
 
@@ -184,11 +184,12 @@ class ParallelCommit:
         keys = sorted(write.key for write in self._plan.writes if write.must_be_absent)
         if not keys:
             return
-        read_ts, values = await KeyReads(self._sender, self._plan.attempt, keys, self._plan.read_ts).finish()
+        reads = RangeReads(self._sender, self._plan.attempt, self._plan.read_ts)
+        values = await reads.get(keys)
         if self._plan.read_ts is None:
-            self._plan = msgspec.structs.replace(self._plan, read_ts=read_ts, read_age_s=0.0)
-        for key, value in zip(keys, values):
-            if value is not None:
+            self._plan = msgspec.structs.replace(self._plan, read_ts=reads.ts, read_age_s=0.0)
+        for key in keys:
+            if values[key] is not None:
                 raise KeyExistsError(key)
         self._plan = msgspec.structs.replace(self._plan, reads=tuple(merge([*self._plan.reads, *map(point_span, keys)])))
 

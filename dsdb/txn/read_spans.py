@@ -32,7 +32,7 @@ class ReadSpans(msgspec.Struct, eq=False):
 
     def add(self, span: Span) -> None:
         """Add a span."""
-        if span.is_empty:
+        if span.start >= span.end:
             return
         self._spans.append(span)
         self._is_merged = False
@@ -62,9 +62,10 @@ class ReadSpans(msgspec.Struct, eq=False):
 
     def few_keys(self, count_max: int) -> list[bytes] | None:
         """Return the keys, ascending, if all reads were of single keys, and so few; else None."""
-        if self.present or len(self._keys) + len(self._spans) > count_max or any(end != key_after(key) for key, end in self._spans):
+        if self.present or len(self._keys) + len(self._spans) > count_max:
             return None
-        return sorted({*self._keys, *[span.start for span in self._spans]})
+        keys, spans = self.keys_and_spans()
+        return None if spans else sorted(set(keys))
 
     def keys_and_spans(self) -> tuple[Sequence[bytes], Sequence[Span]]:
         """Return the single keys, maybe with repetitions, and the longer spans."""

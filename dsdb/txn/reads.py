@@ -1,6 +1,6 @@
 """The reads of a transaction: at a timestamp from the oracle, under its own writes, and recorded for the refresh at its commit.
 
-    get (`key_reads`), scan (`span_scans`) ──▶ the timestamp of the `ReadSnapshot` ──▶ leaseholders ──▶ buffered writes are merged in
+    get, scan ──▶ the timestamp of the `ReadSnapshot` ──▶ leaseholders (`range_reads`) ──▶ buffered writes are merged in
     get_locked ──▶ a newer version? ──┬─ SERIALIZABLE: refresh all reads, and move the timestamp
                                       ├─ READ COMMITTED: refresh the statement's reads, and move it; else StatementRetryError
                                       └─ REPEATABLE READ: ConcurrentUpdateError
@@ -15,11 +15,10 @@ Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 """
 
 import contextlib
-import operator
-from collections.abc import AsyncGenerator, Coroutine, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import AbstractContextManager
-from itertools import compress
-from typing import Any, NamedTuple, TypeAlias
+from itertools import compress, filterfalse, repeat
+from typing import TypeAlias
 
 import msgspec
 
@@ -43,29 +42,26 @@ from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.isolation.checks import Check
-from dsdb.txn.isolation.read_snapshot import CACHED_KEYS_MAX, ReadSnapshot, ValueCache
+from dsdb.txn.isolation.read_snapshot import CACHED_KEYS_MAX, ReadSnapshot
 from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
 from dsdb.txn.isolation.weak_level import WeakLevel
-from dsdb.txn.key_reads import KeyReads, read_in_one_range
 from dsdb.txn.marked_reader import MarkedReader
-from dsdb.txn.port_errors import (
-    changes_collected_error,
-    future_read_error,
-)
+from dsdb.txn.port_errors import changes_collected_error, future_read_error
+from dsdb.txn.range_reads import Cursor, RangeReads, ScanAsked
 from dsdb.txn.read_spans import UnrecordedReadSpans
-from dsdb.txn.sender import FEW_ITEMS
-from dsdb.txn.span_scans import Cursor, ScanAsked, SpanScans
 from dsdb.txn.writes import TxnWrites
 
 MOVES_MAX = 20
 """Times that one locking read may move the read timestamp before the transaction must run again."""
 
+_WAITS = {wait: LockWait(wait.value) for wait in RowWait}
+_MODES = {strength: LockMode(strength) for strength in LockStrength}
 _NO_CONTEXT = contextlib.nullcontext()
 _Locked: TypeAlias = dict[bytes, tuple[bool, bytes | None]]
 """For each key whether it is locked, and its value."""
 
 
-class _LockOptions(NamedTuple):
+class _LockOptions(msgspec.Struct, frozen=True, gc=False):
     """The terms of a locking read.  timeout_s: limits each wait for other holders."""
 
     wait: LockWait
@@ -205,19 +201,39 @@ class TxnReads(TxnWrites, eq=False):
         await self._undo_flushed()
         return await self.read_timestamp()
 
-    def get(self, keys: Sequence[bytes], mark: Mark | None = None) -> Coroutine[Any, Any, list[bytes | None]]:
-        """Read values by key.  mark: see only the writes up to it."""
-        written = self._buffer.by_key
-        if self._flushed is None and (not written or (mark is None and written.keys().isdisjoint(keys))):
-            return self._get_stored(keys, mark)
-        return self._get_with_writes(keys, mark)
-
-    async def _get_with_writes(self, keys: Sequence[bytes], mark: Mark | None) -> list[bytes | None]:
-        if self._flushed is not None:
-            await self._undo_flushed()
-        own = {key: write for key in keys if (write := self._buffer.get(key, mark)) is not None}
-        below = iter(await self._get_stored([key for key in keys if key not in own], mark))
-        return [own[key].value if key in own else next(below) for key in keys]
+    async def get(self, keys: Sequence[bytes], mark: Mark | None = None, *, is_recorded: bool = True) -> list[bytes | None]:
+        """Read values by key.  mark: see only the writes up to it.  is_recorded: the reads join those of the snapshot."""
+        if self._flushed is not None or self._past is not None:
+            await (self._undo_flushed() if self._past is None else self.read_timestamp())
+        snapshot, expected, self._expected = self._snapshot, self._expected, None
+        found: dict[bytes, bytes | None] = {}
+        for key in self._buffer.by_key.keys() & keys if self._buffer.by_key else ():
+            if (write := self._buffer.get(key, mark)) is not None:
+                found[key] = write.value
+        asked, known = list(filterfalse(found.__contains__, keys)) if found else keys, snapshot.values
+        # The snapshot has the values of the newest flushed writes, which a reader at a mark may not see.
+        if not asked or ((mark is None or self._flushed is None) and all(map(known.__contains__, asked))):
+            return list(map(found.get, keys, map(known.get, keys)))
+        if self._sample is not None:
+            self._sample.note_read(asked, expected is not None, is_lookup=True)
+        owner, ahead = self.attempt if self._past is None else None, self._ahead if self._flushed is None else RowsAhead()
+        reads = RangeReads(self._sender, owner, snapshot.ts, None if mark is None else mark.sequence, expected, ahead)
+        try:
+            stored = await reads.get(asked)
+        except KvError as error:
+            raise self.port_error(error) from error
+        assert reads.ts is not None
+        if snapshot.ts is None:
+            self._set_read_ts(snapshot, reads.ts)
+        elif snapshot.ts != reads.ts:
+            # Another read of the transaction has set the timestamp meanwhile.
+            stored = dict(zip(asked, await self.get(asked, mark, is_recorded=is_recorded)))
+            is_recorded = False
+        if is_recorded:
+            snapshot.note_rows(stored)
+            if mark is not None and self._flushed is not None:
+                snapshot.values.clear()
+        return list(map((stored | found if found else stored).__getitem__, keys))
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows.  The commit checks that these still have one, and that the others are unchanged (rule 38)."""
@@ -230,7 +246,7 @@ class TxnReads(TxnWrites, eq=False):
             snapshot, own = self._snapshot, self._buffer.by_key
             found = {key: snapshot.values[key] is not None for key in keys if key in snapshot.values}
             asked = [key for key in keys if key not in own and key not in found and key not in snapshot.reads.present]
-            found.update(zip(asked, [value is not None for value in await self._get_stored(asked, None, is_recorded=False)]))
+            found.update(zip(asked, [value is not None for value in await self.get(asked, is_recorded=False)]))
             snapshot.reads.add_present([key for key in asked if found[key]])
             snapshot.reads.add_keys([key for key in asked if not found[key]])
         return [own[key].value is not None if key in own else found.get(key, True) for key in keys]
@@ -248,18 +264,24 @@ class TxnReads(TxnWrites, eq=False):
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
         if self._flushed is not None:
             await self._undo_flushed()
-        rest = sorted({key for key in keys if self._buffer.get(key) is None})
-        ask = _LockOptions(LockWait(wait.value), timeout_s, strength)
+        weak, written = self._weak, self._buffer.by_key
+        rest = sorted(set(keys).difference(written))
+        ask = _LockOptions(_WAITS[wait], timeout_s, strength)
         try:
-            found = await (self._lock(rest, ask, self._snapshot) if self._weak is None else self._lock_weakly(rest, ask, self._weak))
+            if weak is None or (self._snapshot is weak.statement and strength is not LockStrength.KEY_SHARE):
+                found = await self._lock(rest, ask, self._snapshot)
+            else:
+                found = await self._lock_weakly(rest, ask, weak)
             if strength is LockStrength.UPDATE and len(rest) < len(keys) and self._locks is not None and self._locks.has_weaker:
-                written = {key: LockMode.UPDATE for key in keys if self._buffer.get(key) is not None}
-                found |= dict.fromkeys(await self._locks.lock(written, ask.wait, ask.timeout_s, self._latest_savepoint), (False, None))
+                modes = {key: LockMode.UPDATE for key in keys if key in written}
+                found |= dict.fromkeys(await self._locks.lock(modes, ask.wait, ask.timeout_s, self._latest_savepoint), (False, None))
         except KvError as error:
             raise self.port_error(error) from error
         if wait is RowWait.SKIP:
             self.note_skipping()
-        return [found[key] if (own := self._buffer.get(key)) is None or key in found else (True, own.value) for key in keys]
+        for key in filterfalse(found.__contains__, keys):
+            found[key] = True, written[key].value
+        return list(map(found.__getitem__, keys))
 
     async def lock_many(self, parts: KeyParts, *, wait: RowWait, timeout_s: float | None, strength: LockStrength, is_checked: bool) -> None:
         """Lock keys without reading them; see `dsdb.sql.ports.transactions.Transaction.lock_many`."""
@@ -269,8 +291,8 @@ class TxnReads(TxnWrites, eq=False):
         ts, newest, newer_key = await self.read_timestamp(), MIN_TIMESTAMP, b""
         try:
             async for keys in parts:
-                locks, mode = self._own_locks(), LockMode(strength)
-                found = await locks.lock_many(keys, ts, LockWait(wait.value), timeout_s, mode, self._latest_savepoint)
+                locks, mode = self._own_locks(), _MODES[strength]
+                found = await locks.lock_many(keys, ts, _WAITS[wait], timeout_s, mode, self._latest_savepoint)
                 if found is None:
                     await self.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength)
                     continue
@@ -316,27 +338,23 @@ class TxnReads(TxnWrites, eq=False):
 
     async def _lock(self, rest: list[bytes], ask: _LockOptions, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
-        moves, weak = 0, self._weak
-        found = self._locked_before(rest, ask.strength, snapshot, weak) if weak is not None and weak.held else {}
-        if weak is None and self._flushed is None and self._locks is not None and (granted := self._locks.granted):
-            # The transaction has the lock and the value already.  If it has lost the lock, the refresh at its commit still finds a change.
-            cached = self._snapshot.values
-            found = {key: (True, cached[key]) for key in rest if key in granted and granted[key] >= ask.strength and key in cached}
-        rest = [key for key in rest if key not in found] if found else rest
+        moves, weak, locks, found = 0, self._weak, self._own_locks(), _Locked()
+        if self._flushed is None and not (locks.granted if weak is None else weak.held).keys().isdisjoint(rest):
+            found = self._locked_before(rest, ask.strength, snapshot)
+            rest = list(filterfalse(found.__contains__, rest))
         if self._sample is not None:
             self._sample.note_read(rest)
         while rest:
-            current, known_ts = snapshot or ReadSnapshot(), None
+            current, may_borrow = snapshot or ReadSnapshot(), False
             if weak is not None and weak.isolation is Isolation.READ_COMMITTED:
                 if snapshot is None and self._snapshot is not weak.statement and not moves:
                     # For a constraint.  The leaseholder reports a row that was created or removed since the statement began.
                     current.ts = weak.statement.ts
-                if weak.statement.ts is None and weak.may_borrow and self._flushed is None:
-                    known_ts = self._sender.oracle.recent()
+                may_borrow = weak.statement.ts is None and weak.may_borrow and self._flushed is None
             ts = current.ts
             earlier = current.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None else None
-            count, reply = await self._own_locks().read(
-                rest, ts, ask.wait, ask.timeout_s, LockMode(ask.strength), self._latest_savepoint, known_ts, earlier
+            count, reply = await locks.read(
+                rest, ts, ask.wait, ask.timeout_s, _MODES[ask.strength], self._latest_savepoint, may_borrow, earlier
             )
             if earlier is not None and reply.ts != ts and isinstance(reply, LockedReadReply):
                 if current.ts != ts or current.reads.few_keys(EARLIER_KEYS_MAX) != earlier:
@@ -355,26 +373,29 @@ class TxnReads(TxnWrites, eq=False):
             group, rest = rest[:count], rest[count:]
             found.update(zip(group, zip(reply.locked, reply.values)))
             locked, values = list(compress(group, reply.locked)), list(compress(reply.values, reply.locked))
-            current.reads.add_keys(locked)
-            current.values.keep(locked, values)
+            current.note_rows(dict(zip(locked, values)))
             if weak is not None:
                 weak.note_locked(locked, values, reply.ts, snapshot)
                 if weak.may_borrow:
                     weak.note_held(locked, values, ask.strength)
-            elif len(granted := self._own_locks().granted) + len(locked) <= CACHED_KEYS_MAX:
-                granted |= dict.fromkeys(locked, ask.strength)
+            elif len(locks.granted) + len(locked) <= CACHED_KEYS_MAX:
+                locks.granted |= dict.fromkeys(locked, ask.strength)
         return found
 
-    def _locked_before(self, keys: list[bytes], strength: LockStrength, snapshot: ReadSnapshot | None, weak: WeakLevel) -> _Locked:
-        """Read the keys that the transaction has locked before, without a request."""
+    def _locked_before(self, keys: list[bytes], strength: LockStrength, snapshot: ReadSnapshot | None) -> _Locked:
+        """Read the keys that the transaction has locked before, without a request.  If a lock was lost, the commit still finds a change."""
+        weak = self._weak
+        if weak is None:
+            granted, known = self._own_locks().granted, self._snapshot.values
+            return {key: (True, known[key]) for key in keys if key in granted and granted[key] >= strength and key in known}
         is_query = strength is LockStrength.KEY_SHARE and self._snapshot is weak.statement
-        held = {} if is_query or self._flushed is not None else weak.held_values(keys, strength)
-        if held and snapshot is not None:
-            snapshot.reads.add_keys(held)
-            snapshot.values.keep(held, held.values())
-        return {key: (True, value) for key, value in held.items()}
+        held = {} if is_query else weak.held_values(keys, strength)
+        if snapshot is not None:
+            snapshot.note_rows(held)
+        return dict(zip(held, zip(repeat(True), held.values())))
 
     async def _lock_weakly(self, keys: list[bytes], ask: _LockOptions, weak: WeakLevel) -> _Locked:
+        """Lock keys below SERIALIZABLE, under KEY SHARE or within `checked`."""
         current, statement, is_repeatable = self._snapshot, weak.statement, weak.isolation is Isolation.REPEATABLE_READ
         if ask.strength is LockStrength.KEY_SHARE:
             found = await self._lock(keys, ask, None)
@@ -383,9 +404,9 @@ class TxnReads(TxnWrites, eq=False):
                 kept = [key for key, (_, value) in found.items() if value is not None] if is_repeatable else []
                 gone = [key for key, (is_locked, value) in found.items() if is_locked and value is None]
                 found |= await self._lock(gone, ask, statement)
-                found.update(zip(kept, [(True, value) for value in await self._get_stored(kept, None)]))
+                found.update(zip(kept, [(True, value) for value in await self.get(kept)]))
             return found
-        if is_repeatable or current is statement:
+        if is_repeatable:
             return await self._lock(keys, ask, current)
         # The statement's writes are checked from its own timestamp, so that must pass the rows for which it has waited.
         found = await self._lock(keys, ask, statement)
@@ -447,7 +468,7 @@ class TxnReads(TxnWrites, eq=False):
         snapshot = self._snapshot
         reads, cached = snapshot.reads, snapshot.values
         found = UnrecordedReadSpans(reads)
-        snapshot.reads, snapshot.values = found.spans, ValueCache()
+        snapshot.reads, snapshot.values = found.spans, {}
         try:
             yield found
         finally:
@@ -460,30 +481,38 @@ class TxnReads(TxnWrites, eq=False):
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         """Read keys and values of a span, in ascending or descending key order."""
-        return (await self.scan_many([(span, limit, reverse)]))[0]
+        return (await self.scan_many([(span, limit, reverse, False)]))[0]
 
     async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
         """Read spans, each with a limit and a direction.  mark: see only the writes up to it."""
         if self._flushed is not None or self._past is not None:
             await self.begin_read([scan[0] for scan in scans])
         snapshot, expected, self._expected = self._snapshot, self._expected, None
-        overlay, ts, ahead = self._buffer.overlay, snapshot.ts, self._ahead if self._flushed is None else RowsAhead()
-        cursors = [Cursor(overlay(scan[:1], mark), *scan) for scan in scans]
-        if wanted := [cursor for cursor in cursors if cursor.limit != 0 and cursor.span.start < cursor.span.end]:
-            try:
-                ts = await SpanScans(self._sender, self.owner, ts, None if mark is None else mark.sequence, expected, ahead).run(wanted)
-            except KvError as error:
-                raise self.port_error(error) from error
-            if snapshot.ts is None:
-                self._set_read_ts(snapshot, ts)
-            elif snapshot.ts != ts:
-                # Another read of the transaction has set the timestamp meanwhile.
-                return await self.scan_many(scans, mark)
-            for cursor in wanted:
-                snapshot.reads.add(cursor.covered())
-            if self._sample is not None:
-                self._sample.note_read([row[0] for cursor in wanted for row in cursor.rows] or [scans[0][0].start], expected is not None)
-        return [cursor.rows for cursor in cursors]
+        found, wanted = [], []
+        for scan in scans:
+            cursor = Cursor(self._buffer.overlay(scan[:1], mark), *scan)
+            found.append(cursor.rows)
+            if cursor.limit != 0 and cursor.span.start < cursor.span.end:
+                wanted.append(cursor)
+        if not wanted:
+            return found
+        owner, ahead = self.attempt if self._past is None else None, self._ahead if self._flushed is None else RowsAhead()
+        reads = RangeReads(self._sender, owner, snapshot.ts, None if mark is None else mark.sequence, expected, ahead)
+        try:
+            await reads.scan(wanted)
+        except KvError as error:
+            raise self.port_error(error) from error
+        assert reads.ts is not None
+        if snapshot.ts is None:
+            self._set_read_ts(snapshot, reads.ts)
+        elif snapshot.ts != reads.ts:
+            # Another read of the transaction has set the timestamp meanwhile.
+            return await self.scan_many(scans, mark)
+        for cursor in wanted:
+            snapshot.reads.add(cursor.covered())
+        if self._sample is not None:
+            self._sample.note_read([row[0] for rows in found for row in rows] or [scans[0][0].start], expected is not None)
+        return found
 
     @contextlib.contextmanager
     def reader(self) -> Iterator[MarkedReader]:
@@ -519,45 +548,7 @@ class TxnReads(TxnWrites, eq=False):
                 raise changes_collected_error(asked.after, error.detail.threshold) from error
             raise self.port_error(error) from error
 
-    # ---- Reads, range by range ----
-
-    async def _get_stored(self, keys: Sequence[bytes], mark: Mark | None, *, is_recorded: bool = True) -> list[bytes | None]:
-        snapshot, expected, self._expected = self._snapshot, self._expected, None
-        if not keys:
-            return []
-        cache = snapshot.values
-        # The cache has the newest flushed writes, which a reader at a mark may not see.
-        if cache and (mark is None or self._flushed is None) and self.has_read(keys):
-            return list(map(cache.__getitem__, keys))
-        if self._sample is not None:
-            self._sample.note_read(keys, expected is not None, is_lookup=True)
-        sequence = None if mark is None else mark.sequence
-        reply = self._ahead.reply_for(keys, snapshot.ts) if self._flushed is None else None
-        try:
-            if not reply and self._past is None and len(keys) <= FEW_ITEMS and (len(keys) == 1 or all(map(operator.lt, keys, keys[1:]))):
-                reply = await read_in_one_range(self._sender, self.attempt, tuple(keys), snapshot.ts, sequence, expected)
-            if reply is not None:
-                ts, values = reply.ts, list(reply.values)
-                self._ahead.take(reply)
-            else:
-                known = snapshot.ts if self._past is None else await self.read_timestamp()
-                reads = KeyReads(self._sender, self.owner, keys, known, sequence)
-                ts, values = reads.peek() or await reads.finish()
-        except KvError as error:
-            raise self.port_error(error) from error
-        if snapshot.ts is None:
-            self._set_read_ts(snapshot, ts)
-        elif snapshot.ts != ts:
-            # Another read of the transaction has set the timestamp meanwhile.
-            return await self._get_stored(keys, mark, is_recorded=is_recorded)
-        if not is_recorded:
-            return values
-        snapshot.reads.add_keys(keys)
-        if mark is not None and self._flushed is not None:
-            snapshot.values.clear()
-        elif len(keys) <= CACHED_KEYS_MAX:
-            snapshot.values.keep(keys, values)
-        return values
+    # ---- Snapshots ----
 
     def _set_read_ts(self, snapshot: ReadSnapshot, ts: Timestamp) -> None:
         # Another node may have issued it.  Later transactions of this gateway must still count as younger (rule 30).

@@ -12,7 +12,6 @@ from typing import TypeAlias, TypeVar
 
 import trio
 
-from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.requests import Reply, Request
@@ -64,11 +63,6 @@ class Sender:
     def count_wait(self, began: float) -> None:
         """Count a wait that has just ended as a call."""
         self._spend_budget(self._begin(began))
-
-    async def first_reply(self, first: FirstTry, answer: Pending[Reply]) -> Reply | None:
-        """Wait for the reply to a first try.  Return None if it has failed or was slow; then pass it to `send`."""
-        await answer.wait_settled()
-        return answer.peek() if self.now() - first.began < BUDGET_MIN_S else None
 
     async def send(
         self, key: bytes, make: Callable[[RangeDescriptor], Request], copies: SentCopies | None = None, first: FirstTry | None = None
@@ -189,7 +183,7 @@ class Sender:
 
     def is_led_locally(self, entry: CachedRange) -> bool:
         """Return whether the cache names this node as the leaseholder of a range."""
-        replica = None if entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
+        replica = entry.on_store.get(entry.leaseholder)
         return replica is not None and replica.node_id == self.router.node_id
 
     def _run_lane(

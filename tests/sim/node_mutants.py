@@ -139,7 +139,7 @@ def scans_leave_no_trace(patch: pytest.MonkeyPatch) -> None:
 
 def reads_do_not_wait(patch: pytest.MonkeyPatch) -> None:
     """A read does not wait for a write that is evaluated but not yet applied (rule 4)."""
-    patch.setattr(Latches, "blocking_key", lambda self, key, ts: None)
+    patch.setattr(Latches, "blocking_keys", lambda self, keys, ts: None)
     patch.setattr(Latches, "blocking_span", lambda self, span, ts: None)
 
 

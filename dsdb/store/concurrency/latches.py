@@ -4,7 +4,7 @@
                   └─ yes ─────────────────▶ ┘
 
 Reads at a timestamp take no latches.  They wait only for writes that were *evaluated* at or below their timestamp and are not applied yet
-(`blocking_key`, `blocking_span`).  A write that holds latches but is not evaluated will find the read in the timestamp cache.
+(`blocking_keys`, `blocking_span`).  A write that holds latches but is not evaluated will find the read in the timestamp cache.
 
 Invariants:
 - First come, first served: a latch waits for every earlier latch that it conflicts with, granted or not.  So there is no deadlock.
@@ -193,24 +193,29 @@ class Latches:
 
     # ---- Reads ----
 
-    def blocking_key(self, key: bytes, ts: Timestamp) -> Latch | None:
-        """Return a write of a key that was evaluated at or below `ts` and is not applied.  None: a read at `ts` may proceed."""
+    def blocking_keys(self, keys: Sequence[bytes], ts: Timestamp) -> Latch | None:
+        """Return a write of one of some keys that was evaluated at or below `ts` and is not applied.  None: a read at `ts` may proceed."""
         if not self._all:
             return None
-        latch = self._last_writer.get(key)
-        if latch is not None and latch.waits_for:
-            # The granted writer of this key is an earlier latch than the newest one.
-            return self._blocking_span(Span(key, key + b"\x00"), ts)
-        if latch is not None and latch.evaluated_ts is not None and latch.evaluated_ts <= ts:
-            return latch
+        for key in filter(self._last_writer.__contains__, keys):
+            latch = self._last_writer[key]
+            # If the newest latch waits, the granted writer of this key is an earlier one.
+            if latch.waits_for and (earlier := self.blocking_span(point_span(key), ts)) is not None:
+                return earlier
+            if latch.evaluated_ts is not None and latch.evaluated_ts <= ts:
+                return latch
         for other in self._with_spans.values():
-            if other.evaluated_ts is not None and other.evaluated_ts <= ts and any(span.contains(key) for span in other.write_spans):
-                return other
+            for span in other.write_spans if other.evaluated_ts is not None and other.evaluated_ts <= ts else ():
+                if any(map(span.contains, keys)):
+                    return other
         return None
 
     def blocking_span(self, span: Span, ts: Timestamp) -> Latch | None:
         """Return a write in a span that was evaluated at or below `ts` and is not applied.  None: a read at `ts` may proceed."""
-        return self._blocking_span(span, ts) if self._all else None
+        for latch in self._all.values():
+            if latch.evaluated_ts is not None and latch.evaluated_ts <= ts and latch.writes_in(span):
+                return latch
+        return None
 
     def count_unwritten(self, keys: Sequence[bytes]) -> int:
         """Return how many of the first keys (ascending) have no write that is evaluated and not applied."""
@@ -221,12 +226,6 @@ class Latches:
                     if (place := bisect_left(keys, start)) < count and keys[place] < end:
                         count = place
         return count
-
-    def _blocking_span(self, span: Span, ts: Timestamp) -> Latch | None:
-        for latch in self._all.values():
-            if latch.evaluated_ts is not None and latch.evaluated_ts <= ts and latch.writes_in(span):
-                return latch
-        return None
 
     def wake_reads(self) -> None:
         """Wake all reads that wait for a write, so that they check again whether they may go on."""

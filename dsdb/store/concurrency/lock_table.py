@@ -28,6 +28,8 @@ from enum import Enum
 from itertools import islice
 from typing import NamedTuple
 
+import msgspec
+
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Rank
 from dsdb.kv.lock_requests import NO_SAVEPOINT, PASSED_KEYS_MAX, LockMode, LockWait, PassedLock, mode_of_write
@@ -151,7 +153,7 @@ class LockEntry(NamedTuple):
         return len(self.waiting)
 
 
-class _Hold(NamedTuple):
+class Hold(msgspec.Struct, frozen=True, gc=False):
     """The lock of one attempt on one key."""
 
     rank: Rank
@@ -159,7 +161,7 @@ class _Hold(NamedTuple):
     savepoint: int
     """The attempt's latest savepoint when it took the lock in this mode."""
     taken_at: float
-    weaker: "_Hold | None"
+    weaker: "Hold | None"
     """The lock that this one has strengthened."""
     is_noted: bool = False
     """The gateway would find it on the right side of a split."""
@@ -211,7 +213,7 @@ class LockClaim:
         """It passes the queue of the key that it waits for."""
         self.locked: list[bool] = []
         """For each key that it is done with, whether it is locked."""
-        self.taken: dict[bytes, _Hold] = {}
+        self.taken: dict[bytes, Hold] = {}
         """The locks that it has taken or strengthened."""
         self.state = ClaimState.WAITING
         self.on_change: Callable[[], None] | None = None
@@ -244,7 +246,7 @@ class LockTable:
         self._locks_max = locks_max
         self._holders: dict[bytes, tuple[AttemptId, ...]] = {}
         """Key → its holders.  Holds no empty tuples."""
-        self._holds_of: dict[AttemptId, dict[bytes, _Hold]] = {}
+        self._holds_of: dict[AttemptId, dict[bytes, Hold]] = {}
         """Attempt → its locks, in the order in which it took them."""
         self._count = 0
         """Locks of all attempts."""
@@ -279,11 +281,24 @@ class LockTable:
         self.waiting += 1
         self.heartbeat(claim.attempt, now)
         if now >= self._sweep_at:
-            self._sweep_at = now + self._silence_max_s
-            self._take_from_silent(list(self._heard_at), now)
+            self._sweep(now)
         self._advance(claim, now)
         self._pass_on(now)
         return claim
+
+    def lock_free(self, keys: Sequence[bytes], hold: Hold) -> None:
+        """Lock keys that are free (`is_free_for`), and so need no claim."""
+        now = hold.taken_at
+        for key in keys:
+            self._lock_key(key, hold)
+        if now >= self._sweep_at:
+            self._sweep(now)
+        if self._changed:
+            self._pass_on(now)
+
+    def _sweep(self, now: float) -> None:
+        self._sweep_at = now + self._silence_max_s
+        self._take_from_silent(list(self._heard_at), now)
 
     def _advance(self, claim: LockClaim, now: float) -> None:
         """Lock the next keys of a claim, up to the first that it must wait for."""
@@ -311,7 +326,7 @@ class LockTable:
         for pack in self._packed.of_others_in(asker, Span(key, key_after(key))):
             attempt = pack.rank[1]
             if key in pack.keys and not self._conflicting(attempt, key, pack.mode):
-                self._hold(key, _Hold(pack.rank, pack.mode, pack.savepoint, pack.taken_at, None))
+                self._hold(key, Hold(pack.rank, pack.mode, pack.savepoint, pack.taken_at, None))
 
     def lock_further(self, claim: LockClaim, keys: Sequence[bytes], mode: LockMode, now: float) -> None:
         """Add keys (ascending) to a granted claim, in little memory.  They must be free (`count_free`)."""
@@ -347,16 +362,21 @@ class LockTable:
 
     def _lock(self, claim: LockClaim, now: float) -> None:
         """Give a claim its next key, for which nothing conflicts."""
-        attempt, key, mode = claim.attempt, claim.key, claim.mode
-        if self._count >= self._locks_max and attempt not in self._holders.get(key, ()):
-            self._drop_some()
-        if (hold := self._hold(key, _Hold(claim.rank, mode, claim.savepoint, now, None, claim.is_noted))) is not None:
+        key = claim.key
+        if (hold := self._lock_key(key, Hold(claim.rank, claim.mode, claim.savepoint, now, None, claim.is_noted))) is not None:
             claim.taken[key] = hold
-        self._heard_at[attempt] = now
         claim.may_pass = False
         claim.locked.append(True)
 
-    def _hold(self, key: bytes, hold: _Hold) -> _Hold | None:
+    def _lock_key(self, key: bytes, hold: Hold) -> Hold | None:
+        """Do as `_hold` for an attempt that has just asked, and make room first."""
+        attempt = hold.rank[1]
+        if self._count >= self._locks_max and attempt not in self._holders.get(key, ()):
+            self._drop_some()
+        self._heard_at[attempt] = hold.taken_at
+        return self._hold(key, hold)
+
+    def _hold(self, key: bytes, hold: Hold) -> Hold | None:
         """Record a lock and return it, unless its attempt has one on the key that is at least as strong."""
         attempt = hold.rank[1]
         holds = self._holds_of.setdefault(attempt, {})
@@ -366,7 +386,7 @@ class LockTable:
             self._count += 1
         elif own.mode >= hold.mode:
             return None
-        holds[key] = hold = hold if own is None else hold._replace(weaker=own)
+        holds[key] = hold = hold if own is None else msgspec.structs.replace(hold, weaker=own)
         return hold
 
     def _drop_some(self) -> None:
@@ -405,7 +425,7 @@ class LockTable:
         """Return whether an attempt could lock all these keys at once, without passing a queue."""
         if self._packed.of:
             return self.count_free(attempt, keys, mode) == len(keys)
-        return all(self._is_free(attempt, key, mode) for key in keys if key in self._holders)
+        return self._holders.keys().isdisjoint(keys) or all(self._is_free(attempt, key, mode) for key in keys if key in self._holders)
 
     def _is_free(self, attempt: AttemptId, key: bytes, mode: LockMode) -> bool:
         return not self._conflicting(attempt, key, mode) and (key not in self._queues or attempt in self._holders[key])
@@ -440,7 +460,7 @@ class LockTable:
 
     # ---- Releasing ----
 
-    def _weaken(self, attempt: AttemptId, key: bytes, hold: _Hold | None) -> None:
+    def _weaken(self, attempt: AttemptId, key: bytes, hold: Hold | None) -> None:
         """Replace a lock by a weaker one, or by none.  Call `_pass_on` afterwards."""
         holds = self._holds_of[attempt]
         if hold is not None:
@@ -596,7 +616,7 @@ class LockTable:
         """
         found: list[PassedLock] = []
         size_bytes = 0
-        hold: _Hold | None
+        hold: Hold | None
         for attempt, holds in self._holds_of.items():
             if attempt in ending:
                 continue
@@ -613,7 +633,7 @@ class LockTable:
         """Add locks from the former leaseholder."""
         for lock in locks:
             if not self._conflicting(lock.attempt, lock.key, lock.mode):
-                self._hold(lock.key, _Hold((lock.start_ts, lock.attempt), lock.mode, lock.savepoint, now, None, lock.is_noted))
+                self._hold(lock.key, Hold((lock.start_ts, lock.attempt), lock.mode, lock.savepoint, now, None, lock.is_noted))
                 self._heard_at[lock.attempt] = max(now - lock.silent_s, self._heard_at.get(lock.attempt, -math.inf))
 
     # ---- Views ----

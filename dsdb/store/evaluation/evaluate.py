@@ -29,6 +29,7 @@ from dsdb.kv.errors import (
     KeyExists,
     KvError,
     LockNotAvailable,
+    RangeKeyMismatch,
     Refused,
     Unavailable,
 )
@@ -50,7 +51,7 @@ from dsdb.kv.requests import (
 )
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
-from dsdb.storage.columnar.rows import CachedRows, FoldedRows
+from dsdb.storage.columnar.rows import CachedRows, FoldedRows, Rows
 from dsdb.storage.columnar.scans.with_intents import WithIntents
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span, key_after, point_span
@@ -133,23 +134,16 @@ def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
     if request.any_replica and replica.serves_past_read(ts):
         return _read_past(replica, request, ts)
     replica.require_lease()
-    keys = request.keys
-    state = replica.machine.state
-    descriptor = state.descriptor
-    start, end = descriptor.start_key, descriptor.end_key
-    latches = replica.latches
-    has_latches = len(latches) > 0
-    for key in keys:
-        if not start <= key < end:
-            replica.require_keys(key, key)
-        if has_latches:
-            latch = latches.blocking_key(key, ts)
-            if latch is not None:
-                raise Blocked(latch)
+    keys, state = request.keys, replica.machine.state
+    if keys and not (state.descriptor.start_key <= min(keys) and max(keys) < state.descriptor.end_key):
+        raise KvError(RangeKeyMismatch((state.descriptor,)))
+    if (latch := replica.latches.blocking_keys(keys, ts)) is not None:
+        raise Blocked(latch)
     if ts < state.threshold:
         raise KvError(BelowThreshold(state.threshold))
     try:
-        view, rows = View(ts, request.attempt, replica.passable, replica.committed, request.sequence), replica.rows
+        view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
+        rows: Rows = replica.rows
         if replica.machine.provisional and keys:
             replica.machine.provisional.check_keys_read(keys, view)
             rows = rows_seen_by(replica, view, Span(min(keys), key_after(max(keys))))

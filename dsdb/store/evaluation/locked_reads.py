@@ -9,13 +9,14 @@ Not here: the waits for locks, latches and intents (`lock_request_server`).
 import operator
 from bisect import bisect_left
 from collections.abc import Sequence
-from itertools import compress, pairwise
+from itertools import compress
 
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import FURTHER_KEYS_MAX, LOCKED_KEYS_MAX, LockedReadReply, LockedReadRequest, LockMode, NewerReply
 from dsdb.kv.requests import ReadRequest
 from dsdb.storage.columnar.point_reads import newest_in_blocks
+from dsdb.storage.columnar.rows import CachedRows, FoldedRows
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, get_intent, key_states, stored_keys
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
@@ -31,10 +32,10 @@ def check_served(replica: Replica, keys: Sequence[bytes]) -> None:
     replica.require_keys(keys[0], keys[-1])
 
 
-def check(replica: Replica, request: LockedReadRequest) -> None:
-    """Raise KvError unless the request is valid here."""
+def check(request: LockedReadRequest) -> None:
+    """Raise KvError unless the request is valid."""
     keys = request.keys
-    if not 0 < len(keys) <= LOCKED_KEYS_MAX or any(one >= other for one, other in pairwise(keys)):
+    if not 0 < len(keys) <= LOCKED_KEYS_MAX or not all(map(operator.lt, keys, keys[1:])):
         raise KvError(InvalidRequest(f"a locking read needs ascending keys, at most {LOCKED_KEYS_MAX}"))
     if len(request.write_modes) not in (0, len(keys)):
         raise KvError(InvalidRequest("locks for writes need one mode for each key"))
@@ -42,7 +43,6 @@ def check(replica: Replica, request: LockedReadRequest) -> None:
         is_ascending = keys[-1] < further[0] and all(map(operator.lt, further, further[1:]))
         if not (is_ascending and request.write_modes and len(further) <= FURTHER_KEYS_MAX and request.mode > LockMode.KEY_SHARE):
             raise KvError(InvalidRequest(f"further locks need a mode above KEY SHARE and ascending keys, at most {FURTHER_KEYS_MAX}"))
-    check_served(replica, keys)
 
 
 def have_rows(replica: Replica, keys: Sequence[bytes]) -> bool:
@@ -80,35 +80,35 @@ def keys_under(replica: Replica, keys: Sequence[bytes], intents: Sequence[tuple[
 def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> LockedReadReply | NewerReply:
     """Read locked keys at `ts`, unless a newer version exists.  Raises Blocked, IntentConflict, KvError."""
     keys = tuple(compress(request.keys, locked))
-    is_borrowed = request.ts is None and ts == request.known_ts
+    is_borrowed, is_sharing = request.ts is None and ts == request.known_ts, request.mode is LockMode.KEY_SHARE
     if not keys:
         return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), is_borrowed=is_borrowed)
     check_served(replica, keys)
-    newest, values = _newest(replica, request, keys, ts)
+    newest, values, has_intents = _newest(replica, request, keys, ts)
     if request.write_modes:
         return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), newest=newest)
+    threshold = replica.machine.state.threshold
     if is_borrowed:
-        ts = max(ts, newest, replica.machine.state.threshold)
+        ts = max(ts, newest, threshold)
         for key in keys:
             # The commit reads a present key again (rule 38).  An entry for it would only bump the writers of the row.
-            if request.mode is not LockMode.KEY_SHARE or values.get(key) is None:
+            if not is_sharing or values[key] is None:
                 replica.cache.note_key(key, ts, request.attempt)
-    elif request.mode is LockMode.KEY_SHARE:
+    elif is_sharing and (has_intents or newest > ts):
         at_ts = evaluate.read(replica, ReadRequest(request.range_id, keys, ts, request.attempt), ts).values
-        if any((value is None) != (values.get(key) is None) for key, value in zip(keys, at_ts)):
+        if any((value is None) != (values[key] is None) for key, value in zip(keys, at_ts)):
             return NewerReply(newest)
         values = dict(zip(keys, at_ts))
+    elif newest > ts:
+        return NewerReply(newest)
+    elif ts < threshold:
+        raise KvError(BelowThreshold(threshold))
     else:
-        if newest > ts:
-            return NewerReply(newest)
-        threshold = replica.machine.state.threshold
-        if ts < threshold:
-            raise KvError(BelowThreshold(threshold))
         # The newest version of every key lies at or below `ts`, so it is the one at `ts`.
         for key in keys:
             replica.cache.note_key(key, ts, request.attempt)
-    found = [values.get(key) for key in request.keys]
-    sent = first_values(found) if request.may_cut and len(found) > 1 else tuple(found)
+    found = tuple(map(values.get, request.keys))
+    sent = first_values(found) if request.may_cut and len(found) > 1 else found
     return LockedReadReply(ts, sent, tuple(locked[: len(sent)]), is_borrowed=is_borrowed)
 
 
@@ -133,22 +133,27 @@ def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) ->
 
 def _newest(
     replica: Replica, request: LockedReadRequest, keys: Sequence[bytes], ts: Timestamp
-) -> tuple[Timestamp, dict[bytes, bytes | None]]:
-    """Return the timestamp of the newest version of some keys, and their newest values.  Raises Blocked, IntentConflict, KvError."""
-    latches, attempt = replica.latches, request.attempt
-    rows = evaluate.rows_seen_by(replica, View(ts, attempt), Span(keys[0], key_after(keys[-1])))
+) -> tuple[Timestamp, dict[bytes, bytes | None], bool]:
+    """Return the timestamp of the newest version of some keys, their newest values, and whether they may have intents.
+
+    Raises Blocked, IntentConflict, KvError.
+    """
+    # Wait also for a write above `ts`: after it, this read would have to be repeated.
+    if (latch := replica.latches.blocking_keys(keys, MAX_TIMESTAMP)) is not None:
+        raise Blocked(latch)
+    provisional, attempt, is_sharing = replica.machine.provisional, request.attempt, request.mode is LockMode.KEY_SHARE
+    rows: CachedRows | FoldedRows = replica.rows
     newest = MIN_TIMESTAMP
-    provisional, is_sharing = replica.machine.provisional, request.mode is LockMode.KEY_SHARE
-    met = provisional.foreign_at(keys, attempt, passes_changes=is_sharing)
+    met: list[tuple[bytes, Intent]] = []
     values: dict[bytes, bytes | None] = {}
+    if has_intents := bool(provisional):
+        rows = evaluate.rows_seen_by(replica, View(ts, attempt), Span(keys[0], key_after(keys[-1])))
+        met = provisional.foreign_at(keys, attempt, passes_changes=is_sharing)
     for key, state in zip(keys, rows.newest(keys)):
-        # Wait also for a write above `ts`: after it, this read would have to be repeated.
-        latch = latches.blocking_key(key, MAX_TIMESTAMP)
-        if latch is not None:
-            raise Blocked(latch)
         newest, values[key], intent = max(newest, state.ts), state.value, state.intent
         if intent is None:
             continue
+        has_intents = True
         if not intent.sequence and intent.ts <= (commit_ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):
             newest, values[key] = max(newest, commit_ts), intent.value
             if not is_sharing and intent.attempt_id not in replica.cleanups.resolving:
@@ -160,9 +165,9 @@ def _newest(
         elif not intent.is_rolled_back:
             # The gateway's buffer no longer has the flushed writes of a large transaction.
             values[key] = intent.value
-    if is_sharing and provisional and not met:
+    if is_sharing and has_intents and not met:
         # A row of a block intent that is put where none exists creates one.
         met = provisional.foreign_at([key for key in keys if values.get(key) is None], attempt)
     if met:
         raise IntentConflict(met, ts, is_write=True)
-    return newest, values
+    return newest, values, has_intents

@@ -39,11 +39,11 @@ from dsdb.kv.lock_requests import (
     UnlockRequest,
     mode_of_write,
 )
-from dsdb.kv.requests import CommitRequest, RefreshRequest, Reply, Request
+from dsdb.kv.requests import CommitRequest, RefreshRequest, Reply
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
-from dsdb.store.concurrency.lock_table import ClaimState, LockClaim
+from dsdb.store.concurrency.lock_table import ClaimState, Hold, LockClaim
 from dsdb.store.concurrency.wait_graph import Blockers
 from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentConflict, LockConflict, refresh
 from dsdb.store.evaluation.locked_reads import (
@@ -93,30 +93,34 @@ class LockRequestServer:
         }
         """Handlers by request type."""
 
-    def try_serve(self, replica: Replica, request: Request) -> Reply | None:
-        """Serve a request if nothing has to be waited for; return None if it must wait, or is not about locks.  Raises Blocked, KvError."""
+    def try_read(self, replica: Replica, request: LockedReadRequest) -> Reply | None:
+        """Lock and read keys that are free; return None if the request must wait.  Raises Blocked, IntentConflict, KvError."""
+        check(request)
+        keys, locks = request.keys, replica.locks
+        if request.write_modes or not locks.is_free_for(request.attempt, keys, request.mode):
+            return None
+        if (ts := self._timestamp_nowait(request)) is None:
+            return None
+        # Nothing can come between the read and the locks.  In this order a read that fails has no locks to give back.
+        locked = (True,) * len(keys)
+        reply = read_locked(replica, request, locked, ts)
+        rank, now = (request.start_ts, request.attempt), self._context.clock.now()
+        locks.lock_free(keys, Hold(rank, request.mode, request.savepoint, now, None, request.is_noted))
+        if not isinstance(reply, NewerReply):
+            return reply
+        if request.earlier is not None and (fresh := self._context.timestamps.fresh_nowait()):
+            return self._read_moved(replica, request, locked, fresh) or reply
+        # If another node has taken a newer timestamp, `serve` repeats the read at a fresh one.
+        return None if request.ts is None else reply
+
+    def serve_at_once(self, replica: Replica, request: UnlockRequest | KeepLocksRequest) -> Reply:
+        """Serve a request that never waits.  Raises KvError."""
         now = self._context.clock.now()
-        if isinstance(request, LockedReadRequest):
-            check(replica, request)
-            ts = self._timestamp_nowait(request)
-            if ts is None or request.write_modes or not replica.locks.is_free_for(request.attempt, request.keys, request.mode):
-                return None
-            claim = self._claim(replica, request)
-            try:
-                reply = read_locked(replica, request, claim.locked, ts)
-            except (Blocked, IntentConflict, KvError):
-                # `serve` claims again, and must know which locks it may give back.
-                replica.locks.withdraw(claim, now)
-                raise
-            if request.earlier is not None and isinstance(reply, NewerReply) and (fresh := self._context.timestamps.fresh_nowait()):
-                return self._read_moved(replica, request, claim, fresh) or reply
-            # If another node has taken a newer timestamp, `serve` repeats the read at a fresh one.
-            return None if request.ts is None and isinstance(reply, NewerReply) else reply
         if isinstance(request, UnlockRequest) and request.commit_ts is not None:
             # The news holds for the keys that are still here, even if the request fails.
             for attempt in request.attempts:
                 replica.learn_commit(attempt, request.commit_ts)
-        if isinstance(request, (UnlockRequest, KeepLocksRequest)) and request.last_key:
+        if request.last_key:
             replica.require_lease()
             replica.require_keys(request.last_key, request.last_key)
         if isinstance(request, UnlockRequest):
@@ -128,18 +132,14 @@ class LockRequestServer:
                 else:
                     replica.locks.release_after(attempt, request.after, now)
             return UnlockReply()
-        if isinstance(request, KeepLocksRequest):
-            for attempt in request.attempts:
-                replica.locks.heartbeat(attempt, now)
-                if attempt in replica.machine.records:
-                    replica.txn_state.note_heartbeat(attempt, now)
-            return KeepLocksReply(all(replica.locks.has_all(each, request.keys) for each in request.attempts) if request.keys else None)
-        return None
+        for attempt in request.attempts:
+            replica.locks.heartbeat(attempt, now)
+            if attempt in replica.machine.records:
+                replica.txn_state.note_heartbeat(attempt, now)
+        return KeepLocksReply(all(replica.locks.has_all(each, request.keys) for each in request.attempts) if request.keys else None)
 
     async def _at_once(self, replica: Replica, request: UnlockRequest | KeepLocksRequest) -> Reply:
-        reply = self.try_serve(replica, request)
-        assert reply is not None, request
-        return reply
+        return self.serve_at_once(replica, request)
 
     def _claim(self, replica: Replica, request: LockedReadRequest) -> LockClaim:
         keys, modes = request.keys, request.write_modes or (request.mode,) * len(request.keys)
@@ -150,8 +150,9 @@ class LockRequestServer:
     async def _read(self, replica: Replica, request: LockedReadRequest) -> Reply:
         clock = self._context.clock
         until, newer_than = clock.now() + request.wait_s, request.ts if request.fails_if_newer else None
+        check(request)
         while True:
-            check(replica, request)
+            check_served(replica, request.keys)
             if request.waits_if_present and have_rows(replica, request.keys):
                 request = replace(request, wait=LockWait.WAIT)
             self._check_room(replica)
@@ -285,10 +286,10 @@ class LockRequestServer:
             if request.ts is not None or not isinstance(reply, NewerReply):
                 break
         if request.earlier is not None and isinstance(reply, NewerReply):
-            return self._read_moved(replica, request, claim, await self._fresh_timestamp()) or reply
+            return self._read_moved(replica, request, claim.locked, await self._fresh_timestamp()) or reply
         return reply
 
-    def _read_moved(self, replica: Replica, request: LockedReadRequest, claim: LockClaim, ts: Timestamp) -> Reply | None:
+    def _read_moved(self, replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> Reply | None:
         """Refresh the attempt's earlier reads up to a fresh timestamp, and read there (rules 5 and 7).
 
         The gateway would need three round trips for that, while others wait for the lock.  Return None to leave it to the gateway.
@@ -297,7 +298,7 @@ class LockRequestServer:
             for range_id, keys in request.earlier or ():
                 spans = tuple(map(point_span, keys))
                 refresh(self._replica_of(range_id), RefreshRequest(range_id, request.attempt, spans, request.ts or ts, ts))
-            return read_locked(replica, request, claim.locked, ts)
+            return read_locked(replica, request, locked, ts)
         except (EvaluationBlocked, KvError, StorageError):
             return None
 

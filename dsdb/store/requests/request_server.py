@@ -22,7 +22,7 @@ from dsdb.kv.change_requests import ChangesRequest
 from dsdb.kv.errors import Conflict, InvalidRequest, KvError, RangeNotFound, Unavailable
 from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, RangeId
 from dsdb.kv.intent_requests import PrewriteRequest, Pusher, StageRequest
-from dsdb.kv.lock_requests import LockRequest
+from dsdb.kv.lock_requests import KeepLocksRequest, LockedReadRequest, UnlockRequest
 from dsdb.kv.requests import (
     BumpReply,
     ClearSpanRequest,
@@ -113,8 +113,8 @@ class RequestServer:
         }
         """Handlers by request type.  `Store` adds those for requests that describe or change ranges."""
 
-    def replica(self, range_id: RangeId) -> Replica:
-        """Return the replica of a range.  Raises RangeNotFound."""
+    def replica(self, range_id: RangeId, request: Request | None = None) -> Replica:
+        """Return the replica of a range, and add the keys of a request to its load sample.  Raises RangeNotFound."""
         replica = self._replicas.get(range_id)
         if replica is None:
             raise KvError(RangeNotFound(range_id))
@@ -122,12 +122,7 @@ class RequestServer:
         self._context.requests += 1
         if replica.load is None:
             self._context.to_measure.add(range_id)
-        return replica
-
-    def _replica_for(self, request: Request) -> Replica:
-        """Return the replica of a request, and add its keys to the replica's load sample.  Raises RangeNotFound."""
-        replica = self.replica(request.range_id)
-        if replica.sample is not None:
+        if replica.sample is not None and request is not None:
             replica.sample.note(request)
         return replica
 
@@ -135,17 +130,19 @@ class RequestServer:
         """Serve a read if nothing has to be waited for; return None if it must go through `serve`.  Raises KvError."""
         try:
             if isinstance(request, ReadRequest):
-                replica = self._replica_for(request)
+                replica = self.replica(request.range_id, request)
                 ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
                 return None if ts is None else evaluate.read(replica, request, ts)
             if isinstance(request, ScanRequest):
-                replica = self._replica_for(request)
+                replica = self.replica(request.range_id, request)
                 ts = self._scan_ts(request)
                 return None if ts is None else evaluate.scan(replica, request, ts)
-            if isinstance(request, LockRequest):
-                return self._lock_requests.try_serve(self._replica_for(request), request)
+            if isinstance(request, LockedReadRequest):
+                return self._lock_requests.try_read(self.replica(request.range_id, request), request)
+            if isinstance(request, (UnlockRequest, KeepLocksRequest)):
+                return self._lock_requests.serve_at_once(self.replica(request.range_id, request), request)
             if isinstance(request, RefreshRequest) and len(request.spans) <= READS_AT_ONCE and _has_only_keys(request):
-                evaluate.refresh(self._replica_for(request), request)
+                evaluate.refresh(self.replica(request.range_id, request), request)
                 return RefreshReply()
         except (Blocked, IntentConflict):
             return None
@@ -156,7 +153,7 @@ class RequestServer:
         start = self._starters.get(type(request))
         if start is None:
             return self.try_serve(request)
-        replica = self._replica_for(request)
+        replica = self.replica(request.range_id, request)
         if replica.low_water_term == replica.lease_term != 0:
             try:
                 started = start(replica, request)
@@ -169,7 +166,7 @@ class RequestServer:
 
     async def serve(self, request: Request) -> Reply:
         """Serve any request.  Raises KvError."""
-        return await self.handlers[type(request)](self._replica_for(request), request)
+        return await self.handlers[type(request)](self.replica(request.range_id, request), request)
 
     def _scan_ts(self, request: ScanRequest) -> Timestamp | None:
         """Return the timestamp of a scan, or None if it must be fetched from the oracle.

@@ -8,7 +8,7 @@ Invariants:
 Sans-I/O.
 """
 
-from collections.abc import Iterable
+from collections.abc import Mapping
 
 import msgspec
 
@@ -21,20 +21,6 @@ CACHED_BYTES_MAX = 4096
 """Larger values are not kept."""
 
 
-class ValueCache(dict[bytes, bytes | None]):
-    """The values last read by key, because statements often read a row and change it next.  None for a key without a row."""
-
-    __slots__ = ()
-
-    def keep(self, keys: Iterable[bytes], values: Iterable[bytes | None]) -> None:
-        """Add the values that are not large, and drop the oldest ones if the cache is full."""
-        for key, value in zip(keys, values):
-            if value is None or len(value) <= CACHED_BYTES_MAX:
-                self[key] = value
-        while len(self) > CACHED_KEYS_MAX:
-            del self[next(iter(self))]
-
-
 class ReadSnapshot(msgspec.Struct, eq=False):
     """The reads of a transaction at one timestamp."""
 
@@ -43,6 +29,17 @@ class ReadSnapshot(msgspec.Struct, eq=False):
     taken_at_s: float = 0.0
     """Time at which `ts` was taken, by this node's clock."""
     reads: ReadSpans = msgspec.field(default_factory=ReadSpans)
-    values: ValueCache = msgspec.field(default_factory=ValueCache)
+    values: dict[bytes, bytes | None] = {}
+    """The values last read by key, because statements often read a row and change it next.  None for a key without a row."""
     sequence: int = 0
     """For checked reads: the sequence of the transaction's writes when they began."""
+
+    def note_rows(self, rows: Mapping[bytes, bytes | None]) -> None:
+        """Record reads by key.  Keep the values that are not large, and drop the oldest ones if there are too many."""
+        self.reads.add_keys(rows)
+        values = self.values
+        for key, value in rows.items() if len(rows) <= CACHED_KEYS_MAX else ():
+            if value is None or len(value) <= CACHED_BYTES_MAX:
+                values[key] = value
+        while len(values) > CACHED_KEYS_MAX:
+            del values[next(iter(values))]

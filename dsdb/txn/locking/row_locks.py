@@ -262,20 +262,20 @@ class TxnLocks:
         timeout_s: float | None,
         mode: LockMode = LockMode.UPDATE,
         savepoint: int = 0,
-        known_ts: Timestamp | None = None,
+        may_borrow: bool = False,
         earlier: Sequence[bytes] | None = None,
     ) -> tuple[int, LockedReadReply | NewerReply]:
         """Lock and read the first keys (ascending) at `ts`, or at a fresh timestamp if None; return their number and the reply.
 
         timeout_s: limits the wait for other holders in each request.  savepoint: the latest that is kept.
-        known_ts, earlier: as in LockedReadRequest.  Raises RowLockedError, DeadlockError, KvError.
+        may_borrow: a recent timestamp will do (rule 53).  earlier: as in LockedReadRequest.  Raises RowLockedError, DeadlockError, KvError.
         """
         self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
         if ts is not None and len(keys) > 1 and not self._is_contended and len(groups := self._groups_of_round(keys)) > 1:
-            await self._before_locking(ts, savepoint)
+            await self._before_locking(ts)
             if (reply := await self._lock_free(groups, ts, wait, mode, savepoint)).values:
                 return len(reply.values), reply
-        return await self._lock_first(keys, ts, wait, timeout_s, mode, savepoint, (), (), known_ts, earlier)
+        return await self._lock_first(keys, ts, wait, timeout_s, mode, savepoint, (), (), may_borrow, earlier)
 
     def _groups_of_round(self, keys: Sequence[bytes]) -> Groups[bytes]:
         """Return the first keys by range, as far as one round may ask for them; none if this node serves them all.
@@ -300,9 +300,9 @@ class TxnLocks:
             request = LockedReadRequest(
                 entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, True, WAIT_S, True, mode, savepoint
             )
-            if not self._note_range(entry, group, mode):
+            if not self._note_range(entry, group, mode, savepoint):
                 request = replace(request, is_noted=False)
-            asks.append(partial(self._ask_unless_refused, request))
+            asks.append(partial(self._ask_unless_refused, entry, request))
         values: list[bytes | None] = []
         locked: list[bool] = []
         for number, ((_, group), reply) in enumerate(zip(groups, await run_all(asks)), 1):
@@ -318,9 +318,9 @@ class TxnLocks:
                 break
         return LockedReadReply(ts, tuple(values), tuple(locked))
 
-    async def _ask_unless_refused(self, request: LockedReadRequest) -> Reply | None:
+    async def _ask_unless_refused(self, entry: CachedRange, request: LockedReadRequest) -> Reply | None:
         try:
-            return await self._ask(request, None)
+            return await self._ask(entry, request, None)
         except RowLockedError:
             return None
 
@@ -368,36 +368,38 @@ class TxnLocks:
         savepoint: int,
         write_modes: Sequence[LockMode],
         further: Sequence[bytes] = (),
-        known_ts: Timestamp | None = None,
+        may_borrow: bool = False,
         earlier: Sequence[bytes] | None = None,
         *,
         is_reading: bool = True,
     ) -> tuple[int, LockedReadReply | NewerReply]:
-        await self._before_locking(ts, savepoint)
+        if self._unlocking or self.start_ts is None:
+            await self._before_locking(ts)
         assert self.start_ts is not None
+        router, oracle = self._sender.router, self._sender.oracle
         for _ in range(CUTS_MAX):
-            entry = await self._sender.lookup(keys[0])
-            group = tuple([key for key in keys[:LOCKED_KEYS_MAX] if key < entry.end_key])
+            entry = router.cache.lookup(keys[0]) or await router.lookup(keys[0])
+            group = tuple(keys[: min(bisect_left(keys, entry.end_key), LOCKED_KEYS_MAX)])
             modes = tuple(write_modes[: len(group)])
             request = LockedReadRequest(
                 entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, self.holds_any, WAIT_S, True, mode, savepoint, modes
             )
-            if known_ts is not None and len(group) == len(keys):
-                # Keys in several ranges take a timestamp, with which one round locks all further ranges.
-                request = replace(request, known_ts=known_ts)
-            groups = None if earlier is None else self._sender.router.cached_groups(earlier)
-            if groups is not None and all(other.leaseholder == entry.leaseholder for other, _ in groups):
-                request = replace(request, earlier=tuple([(other.desc.range_id, some) for other, some in groups]))
+            # Keys in several ranges take a timestamp, with which one round locks all further ranges.
+            if may_borrow and len(group) == len(keys) and (entry.leaseholder is None or entry.leaseholder != oracle.store_id):
+                request = replace(request, known_ts=oracle.recent())
+            if earlier is not None and (groups := router.cached_groups(earlier)) is not None:
+                near = tuple([(other.desc.range_id, some) for other, some in groups if other.leaseholder == entry.leaseholder])
+                request = replace(request, earlier=near) if len(near) == len(groups) else request
             if wait is LockWait.IF_PRESENT:
                 request = replace(request, wait=LockWait.NOWAIT, waits_if_present=True)
             if further:
                 request, self.is_large = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)])), True
             if ts is not None and ts == self.final_ts and mode is not LockMode.KEY_SHARE and is_reading:
                 request = replace(request, fails_if_newer=True)
-            if not self._note_range(entry, group, mode):
+            if not self._note_range(entry, group, mode, savepoint):
                 request = replace(request, is_noted=False)
             try:
-                reply = await self._ask(request, timeout_s)
+                reply = await self._ask(entry, request, timeout_s)
             except KvError as error:
                 if isinstance(error.detail, RangeKeyMismatch):
                     continue
@@ -406,7 +408,7 @@ class TxnLocks:
             return len(reply.values if isinstance(reply, LockedReadReply) else group), reply
         raise RowLockedError("the range was split too often", keys[0], is_late=True)
 
-    async def _before_locking(self, ts: Timestamp | None, savepoint: int) -> None:
+    async def _before_locking(self, ts: Timestamp | None) -> None:
         if self._unlocking:
             for is_done in self._unlocking:
                 await is_done.wait()
@@ -414,10 +416,10 @@ class TxnLocks:
         if self.start_ts is None:
             latest = self._sender.oracle.latest
             self.start_ts = ts or (latest if latest > MIN_TIMESTAMP else await self._sender.fresh())
-        self.savepoint = max(self.savepoint, savepoint)
 
-    def _note_range(self, entry: CachedRange, keys: Sequence[bytes], mode: LockMode) -> bool:
+    def _note_range(self, entry: CachedRange, keys: Sequence[bytes], mode: LockMode, savepoint: int) -> bool:
         """Note that the attempt asks for locks in a range.  Return whether it has noted the keys too."""
+        self.savepoint = max(self.savepoint, savepoint)
         if mode > LockMode.KEY_SHARE:
             self._strong.add((entry.start_key, entry.end_key))
         if not self.keys:
@@ -443,12 +445,17 @@ class TxnLocks:
         """Return the noted keys (ascending) that are not written.  The outcome of a commit follows only written keys through a split."""
         return sorted(filterfalse(written.__contains__, set(self.keys).union(*self._noted)))
 
-    async def _ask(self, request: LockedReadRequest, timeout_s: float | None) -> Reply:
+    async def _ask(self, entry: CachedRange, request: LockedReadRequest, timeout_s: float | None) -> Reply:
         router, key = self._sender.router, request.keys[0]
         # Only the time in the leaseholder's queue counts, and not that of messages or of the search for a leaseholder.
         left_s = math.inf if timeout_s is None else timeout_s
         if self._heartbeats.unlocking and request.mode is LockMode.UPDATE and (timeout_s or request.wait is not LockWait.WAIT):
             await self._heartbeats.wait_released(request.keys)
+
+        deadline_s = max(self._sender.budget_s, 2 * WAIT_S)
+        first = router.begin_at(entry, request if left_s >= WAIT_S else replace(request, wait_s=left_s), deadline_s)
+        if first is not None and not isinstance(first.answer, Pending):
+            return first.answer
 
         def make(desc: RangeDescriptor) -> LockedReadRequest:
             if left_s >= WAIT_S and desc.range_id == request.range_id:
@@ -458,13 +465,13 @@ class TxnLocks:
         while True:
             try:
                 # Do not use the sender: a wait for another transaction must not cost budget, which is for ranges that do not answer.
-                return await router.send(key, make, deadline_s=max(self._sender.budget_s, 2 * WAIT_S))
+                return await router.send(key, make, deadline_s=deadline_s, first=first)
             except KvError as error:
                 if not isinstance(error.detail, LockNotAvailable):
                     raise
                 if error.detail.is_deadlock:
                     raise DeadlockError("it waited for a lock of a transaction that waited for this one", error.detail.key) from error
-                is_waiting, left_s = request.wait is LockWait.WAIT, left_s - WAIT_S
+                is_waiting, left_s, first = request.wait is LockWait.WAIT, left_s - WAIT_S, None
                 if not is_waiting or left_s <= 0:
                     raise RowLockedError("locked by another transaction", error.detail.key, is_late=is_waiting) from error
 

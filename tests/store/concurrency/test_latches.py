@@ -82,11 +82,11 @@ def test_a_read_waits_for_evaluated_writes_at_or_below_it_only() -> None:
     latches = Latches()
     latch = latches.acquire((b"a", b"c"))
     queued = latches.acquire((b"a",))
-    assert latches.blocking_key(b"a", Timestamp(10)) is None
+    assert latches.blocking_keys([b"a"], Timestamp(10)) is None
     latch.evaluated_ts = Timestamp(5)
-    assert latches.blocking_key(b"a", Timestamp(4)) is None
-    assert latches.blocking_key(b"a", Timestamp(5)) is latch
-    assert latches.blocking_key(b"b", Timestamp(5)) is None
+    assert latches.blocking_keys([b"a"], Timestamp(4)) is None
+    assert latches.blocking_keys([b"a"], Timestamp(5)) is latch
+    assert latches.blocking_keys([b"b"], Timestamp(5)) is None
     assert latches.blocking_span(Span(b"b", b"d"), Timestamp(9)) is latch
     assert latches.blocking_span(Span(b"d", b"e"), Timestamp(9)) is None
     woken: list[int] = []
@@ -94,12 +94,12 @@ def test_a_read_waits_for_evaluated_writes_at_or_below_it_only() -> None:
     latches.release(latch)
     assert woken == [1]
     assert queued.is_granted
-    assert latches.blocking_key(b"a", Timestamp(10)) is None
+    assert latches.blocking_keys([b"a"], Timestamp(10)) is None
 
 
 def test_a_span_write_blocks_reads_of_every_key_in_it() -> None:
     latches = Latches()
     latch = latches.acquire((), (Span(b"a", b"f"),))
     latch.evaluated_ts = Timestamp(0)
-    assert latches.blocking_key(b"c", Timestamp(1)) is latch
-    assert latches.blocking_key(b"f", Timestamp(1)) is None
+    assert latches.blocking_keys([b"c"], Timestamp(1)) is latch
+    assert latches.blocking_keys([b"f"], Timestamp(1)) is None

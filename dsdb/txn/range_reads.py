@@ -1,0 +1,236 @@
+"""Reads keys or scans spans of a transaction at one timestamp, in rounds of one request for each range.
+
+    round: the unread keys, or the next piece of each scan ─▶ grouped by range ─▶ all requests at once ─▶ values, rows
+      ▲                                                                                                     │
+      └──── a scan goes on in another range, a reply was cut, a range was split, or own deletions have hidden rows ◀──┘
+
+A read without a timestamp takes one from the oracle.  If another node is the oracle and leads one of the ranges, the first round asks only
+that range, whose reply brings the timestamp.  A round that this node's store serves without a wait never yields to the event loop.
+
+Invariants:
+- All keys and spans are read at the same timestamp.  If none was given, the oracle issued it after the read began (rule 5).
+- A scan sees the writes that were buffered when it began, and no later ones.
+- The span that a scan has covered includes the places without rows (rule 3).
+- A range may answer only the first keys or scans of a request.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from itertools import filterfalse
+from typing import Any, TypeAlias, TypeVar
+
+import msgspec
+import trio
+
+from dsdb.env.pending import Pending
+from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
+from dsdb.kv.ids import AttemptId
+from dsdb.kv.requests import ReadRequest, ScanReply, ScanRequest
+from dsdb.ranges.cache import CachedRange
+from dsdb.ranges.router import FirstTry
+from dsdb.storage.encoding.lookups import Lookups
+from dsdb.storage.keys import Span
+from dsdb.storage.timestamp import Timestamp
+from dsdb.txn.buffer import Overlay
+from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
+from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender
+
+READ_KEYS_MAX = 512
+"""Keys of one request, and of all requests of a round to this node's own store: 3 to 5 ms of work if they are not cached."""
+ROUND_KEYS_MAX = 8 * READ_KEYS_MAX
+SCAN_BYTES_MAX = 4 * 1024 * 1024
+"""Bytes of values in one reply."""
+SCAN_ROWS_MAX = 10_000
+"""Rows in one reply."""
+
+T = TypeVar("T")
+ScanAsked: TypeAlias = tuple[Span, int | None, bool, bool]
+"""The arguments of a `Cursor` after its overlay."""
+_Read: TypeAlias = tuple[CachedRange, ReadRequest | ScanRequest]
+
+
+class Cursor(msgspec.Struct, eq=False):
+    """The progress of one scan."""
+
+    overlay: Overlay
+    span: Span
+    limit: int | None
+    reverse: bool
+    only_keys: bool = False
+    rows: list[tuple[bytes, bytes]] = []
+    reached: bytes | None = None
+    """The bound up to which the span is read; None before the first reply."""
+
+    def take(self, piece: Span, reply: ScanReply) -> bool:
+        """Add the rows of the reply for its next piece.  Return whether the scan must go on."""
+        (start, end), resume = piece, reply.resume
+        if resume is not None:
+            start, end = (resume.end, end) if self.reverse else (start, resume.start)
+        self.reached = start if self.reverse else end
+        if self.overlay.keys and (written := self.overlay.clipped([Span(start, end)])).keys:
+            merged = written.merged(list(zip(reply.keys, reply.values)))
+            self.rows += merged[::-1] if self.reverse else merged
+        else:
+            self.rows += zip(reply.keys, reply.values)
+        if self.limit is not None and len(self.rows) >= self.limit:
+            del self.rows[self.limit :]
+            return False
+        return self.span.start < start if self.reverse else end < self.span.end
+
+    def covered(self) -> Span:
+        """Return the part of the span that was read.  The scan must have taken a reply."""
+        (start, end), reached = self.span, self.reached
+        assert reached is not None
+        if reached == (start if self.reverse else end):
+            return self.span
+        return Span(reached, end) if self.reverse else Span(start, reached)
+
+
+class RangeReads(msgspec.Struct, eq=False):
+    """One read of some keys or spans."""
+
+    _sender: Sender
+    _owner: AttemptId | None
+    """None for a read of the past."""
+    ts: Timestamp | None
+    """None until the read has taken a fresh one."""
+    _sequence: int | None = None
+    """As in `ReadRequest`."""
+    _expected: ExpectedLookups = None
+    _ahead: RowsAhead = msgspec.field(default_factory=RowsAhead)
+    _cuts: int = 0
+    """The last so many rounds have met a split."""
+
+    async def get(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
+        """Return the values of some keys, at least one.  Raises KvError."""
+        sender, owner, is_many, keys_max = self._sender, self._owner, len(keys) > FEW_ITEMS, READ_KEYS_MAX
+        if self.ts is None:
+            self.ts = sender.oracle.fresh_nowait()
+        found = self._ahead.values_of(keys) if self.ts is not None and self.ts == self._ahead.ts else {}
+        rest = sorted(set(keys).difference(found))
+        while part := rest[:ROUND_KEYS_MAX]:
+            groups = sender.router.cached_groups(part) or await sender.router.group_keys_by_range(part)
+            reads: list[tuple[CachedRange, ReadRequest]] = []
+            local_keys = keys_max
+            for entry, group in groups if self.ts is not None else await self._first_groups(groups):
+                if is_many and sender.is_led_locally(entry):
+                    group, local_keys = group[:local_keys], max(local_keys - len(group), 0)
+                if group:
+                    lookups = None if self._expected is None or is_many else self._lookups(entry)
+                    asked = ReadRequest(entry.desc.range_id, group[:keys_max], self.ts, owner, owner is None, True, self._sequence, lookups)
+                    reads.append((entry, asked))
+            for (_, asked), reply in zip(reads, await self._round(reads)):
+                if reply is not None:
+                    found.update(zip(asked.keys, reply.values))
+                    if len(reply.values) < len(asked.keys):
+                        keys_max = min(keys_max, len(reply.values))  # the values are large, so ask for fewer
+            rest[:ROUND_KEYS_MAX] = filterfalse(found.__contains__, part)
+            if is_many:
+                await trio.lowlevel.checkpoint()
+        return found
+
+    async def scan(self, cursors: list[Cursor]) -> None:
+        """Run scans, at least one and none of them empty, to their ends.  Raises KvError."""
+        router = self._sender.router
+        if self.ts is None:
+            self.ts = self._sender.oracle.fresh_nowait()
+        elif self.ts == self._ahead.ts:
+            cursors = list(filter(self._needs_request, cursors))
+        while cursors:
+            # The next piece of a scan is its part in its first range, or in its last one if it runs backwards.
+            pieces: dict[CachedRange, dict[Cursor, Span]] = {}
+            for cursor in cursors:
+                piece = cursor.span
+                if cursor.reached is not None:
+                    piece = Span(piece.start, cursor.reached) if cursor.reverse else Span(cursor.reached, piece.end)
+                entry = router.cache.lookup(piece.start) or await router.lookup(piece.start)
+                if entry.end_key < piece.end:
+                    entry = (await router.ranges(piece))[-1] if cursor.reverse else entry
+                    piece = piece.clipped(entry.desc.span)
+                pieces.setdefault(entry, {})[cursor] = piece
+            groups = list(pieces.items()) if self.ts is not None else await self._first_groups(list(pieces.items()))
+            ended = set[Cursor]()
+            for (_, asked), reply in zip(groups, await self._round(list(map(self._scan_of, groups)))):
+                for (cursor, piece), part in zip(asked.items(), () if reply is None else (reply, *reply.more)):
+                    if not cursor.take(piece, part):
+                        ended.add(cursor)
+            cursors = list(filterfalse(ended.__contains__, cursors))
+
+    def _needs_request(self, cursor: Cursor) -> bool:
+        """Give a new scan the rows that were read ahead, and tell whether it must go on."""
+        reply = self._ahead.scan_reply_for(cursor.span, cursor.limit, cursor.reverse)
+        return reply is None or cursor.take(cursor.span, reply)
+
+    def _scan_of(self, group: tuple[CachedRange, dict[Cursor, Span]]) -> _Read:
+        """Return the request for the pieces of some scans in one range."""
+        (entry, pieces), owner, scans, only_keys = group, self._owner, [], True
+        for cursor, piece in pieces.items():
+            rows_max = SCAN_ROWS_MAX if cursor.limit is None else min(cursor.limit - len(cursor.rows), SCAN_ROWS_MAX)
+            scans.append((piece, rows_max, cursor.reverse))
+            only_keys = only_keys and cursor.only_keys
+        (span, rows_max, reverse), more, range_id = scans[0], tuple(scans[1:]), entry.desc.range_id
+        lookups = None if self._expected is None else self._lookups(entry)
+        return entry, ScanRequest(
+            range_id, span, self.ts, rows_max, SCAN_BYTES_MAX, reverse, owner, owner is None, self._sequence, more, only_keys, lookups
+        )
+
+    def _lookups(self, entry: CachedRange) -> Lookups | None:
+        return None if self._expected is None or self._sender.is_led_locally(entry) else self._expected()
+
+    async def _first_groups(self, groups: Sequence[tuple[CachedRange, T]]) -> Sequence[tuple[CachedRange, T]]:
+        """Return a group whose leaseholder is the oracle too.  If there is none, take a timestamp, and return all groups."""
+        store = self._sender.oracle.store_id
+        for group in groups if store is not None else ():
+            if group[0].leaseholder == store:
+                return [group]
+        self.ts = await self._sender.fresh()
+        return groups
+
+    async def _round(self, reads: Sequence[_Read]) -> list[Any]:
+        """Send requests at once, and return their replies; None where a range was split.  Raises KvError."""
+        sender, firsts, replies = self._sender, list[FirstTry | None](), list[Any]()
+        for entry, request in reads:
+            firsts.append(sender.router.begin_at(entry, request, sender.budget_s))
+        for first in firsts if all(firsts) else ():
+            assert first is not None
+            reply: Any = first.answer
+            if isinstance(reply, Pending):
+                await reply.wait_settled()
+                if (reply := reply.peek()) is None or sender.now() - first.began >= BUDGET_MIN_S:
+                    sender.count_wait(first.began)
+                    break
+            replies.append(reply)
+        if len(replies) < len(reads):
+            replies = await self._finish_round(reads, firsts)
+        else:
+            self._cuts = 0
+        for reply in filter(None, replies):
+            self.ts = reply.ts
+            if reply.ahead is not None:
+                self._ahead.take(reply.ts, reply.ahead)
+        return replies
+
+    async def _finish_round(self, reads: Sequence[_Read], firsts: Sequence[FirstTry | None]) -> list[Any]:
+        """Go on with a round in which a first try has failed, was slow, or could not be made without a wait."""
+        sender = self._sender
+        asks = [
+            partial(sender.send, entry.start_key, partial(_unless_split, request, entry.desc), None, first)
+            for (entry, request), first in zip(reads, firsts)
+        ]
+        results = await sender.round(asks, are_begun=all(firsts[1:]))
+        errors = [result for result in results if isinstance(result, KvError)]
+        for error in errors:
+            if not isinstance(error.detail, RangeKeyMismatch):
+                raise error
+        self._cuts = self._cuts + 1 if errors else 0
+        if self._cuts == CUTS_MAX:
+            raise KvError(Unavailable("ranges were split too often during a read"))
+        return [None if isinstance(result, KvError) else result for result in results]
+
+
+def _unless_split(request: ReadRequest | ScanRequest, asked: RangeDescriptor, desc: RangeDescriptor) -> ReadRequest | ScanRequest:
+    """Return the request for another try, if the range still has its keys.  Raises RangeKeyMismatch."""
+    if not desc.span.covers(asked.span):
+        raise KvError(RangeKeyMismatch((desc,)))
+    return request
