@@ -88,11 +88,11 @@ class Foreground:
             self._pacer.adapt()
 
     def _report(self) -> ForegroundReport:
-        sessions, latencies = self._sessions.statistics(), list(self._sessions.latencies)
-        self._sessions.latencies.clear()
+        sessions, latencies = self._sessions.statistics(), list(self._sessions.running.latencies)
+        self._sessions.running.latencies.clear()
         is_active = bool(sessions.running or latencies)
-        has_traffic, had_traffic = self._sessions.ended - self._statements >= TRAFFIC_MIN, self._had_traffic
-        self._statements, self._had_traffic = self._sessions.ended, has_traffic
+        has_traffic, had_traffic = self._sessions.running.ended - self._statements >= TRAFFIC_MIN, self._had_traffic
+        self._statements, self._had_traffic = self._sessions.running.ended, has_traffic
         if not (has_traffic and had_traffic):
             return ForegroundReport(is_active, awaited=self._awaited())
         self._usual.note(latencies)

@@ -148,7 +148,7 @@ class NodeParts:
         self._wire_sql()
         self.lag = LoopLag()
         self.history = LoadHistory(
-            node_id, clock, partial(read_node, self.sessions.outcomes, self.txn_counters, config.store, opened.engine)
+            node_id, clock, partial(read_node, self.sessions.running.outcomes, self.txn_counters, config.store, opened.engine)
         )
         self.readiness = Readiness(self.oracle, clock, self.cut_off.reason)
         self.lease_changes = 0

@@ -55,7 +55,14 @@ def parameter_datums(types: Sequence[SqlType], values: Sequence[Any]) -> list[Da
     """Check the values of parameters and return them as datums.  Raises ProtocolError, and the errors of `parse_text` for JSON."""
     if len(types) != len(values):
         raise ProtocolError(f"{len(values)} values for {len(types)} parameters")
-    return list(map(_parameter, types, values))
+    datums = list(values)
+    for at, value in enumerate(values):
+        name = types[at].name
+        if type(value) is int and name in _INTEGER_TYPES and INT64_MIN <= value <= INT64_MAX:
+            continue
+        if not (type(value) is str and name in _TEXT_TYPES and "\0" not in value):
+            datums[at] = _parameter(types[at], value)
+    return datums
 
 
 def column_datums(sql_type: SqlType, values: list[Any]) -> Sequence[Datum]:
@@ -187,5 +194,9 @@ _PARAMETER_FORMS: dict[TypeName, Callable[[Any], Datum]] = {
     for name, each in DEFINITIONS.items()
     if not each.is_generic
 }
+
+_INTEGER_TYPES = {name for name, check in _PARAMETER_FORMS.items() if check is _PARAMETER_KINDS[Kind.INT]}
+_TEXT_TYPES = {name for name, check in _PARAMETER_FORMS.items() if check is _text}
+"""The types whose valid values are their datums."""
 
 _ROW_FORMS: dict[Kind, Callable[[Any], Datum]] = {Kind.DECIMAL: decimal.Decimal, Kind.INTERVAL: tuple}

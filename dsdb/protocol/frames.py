@@ -32,14 +32,14 @@ def frame(message: bytes) -> bytes:
 class FrameReader:
     """Splits a byte stream into frames."""
 
-    __slots__ = ("_frame_bytes_max", "_partial", "_total")
+    __slots__ = ("_frame_bytes_max", "_partial", "announced_bytes")
 
     def __init__(self, *, frame_bytes_max: int) -> None:
         self._frame_bytes_max = frame_bytes_max
         # The received part of an incomplete frame, with its length prefix.
         self._partial = bytearray()
-        # Size of that frame with its prefix; 0 while the prefix is incomplete.
-        self._total = 0
+        self.announced_bytes = 0
+        """Size of that frame with its prefix; 0 if there is none, or its prefix is incomplete."""
 
     @property
     def is_inside_frame(self) -> bool:
@@ -49,12 +49,7 @@ class FrameReader:
     @property
     def missing_bytes(self) -> int:
         """Return the number of missing bytes of the incomplete frame; 0 if there is none, or its length is unknown."""
-        return self._total - len(self._partial) if self._total else 0
-
-    @property
-    def announced_bytes(self) -> int:
-        """Return the size of the incomplete frame; 0 if there is none, or its length is unknown."""
-        return self._total
+        return self.announced_bytes - len(self._partial) if self.announced_bytes else 0
 
     def begins_with(self, begin: bytes) -> bool:
         """Tell whether the message of the incomplete frame begins with these bytes."""
@@ -62,7 +57,7 @@ class FrameReader:
 
     def take_partial(self) -> bytearray:
         """Return the incomplete frame with its prefix, and forget it.  The caller reads the rest."""
-        partial, self._partial, self._total = self._partial, bytearray(), 0
+        partial, self._partial, self.announced_bytes = self._partial, bytearray(), 0
         return partial
 
     def receive(self, data: bytes) -> list[memoryview]:
@@ -75,7 +70,7 @@ class FrameReader:
         while size - at >= LENGTH_BYTES:
             end = at + LENGTH_BYTES + self._checked_length(data[at : at + LENGTH_BYTES])
             if end > size:
-                self._total = end - at
+                self.announced_bytes = end - at
                 break
             frames.append(view[at + LENGTH_BYTES : end])
             at = end
@@ -86,18 +81,18 @@ class FrameReader:
     def _continue_partial(self, view: memoryview, frames: list[memoryview]) -> int:
         """Add bytes to the incomplete frame.  Return the position of the next frame."""
         partial, at = self._partial, 0
-        if not self._total:
+        if not self.announced_bytes:
             at = min(LENGTH_BYTES - len(partial), len(view))
             partial += view[:at]
             if len(partial) < LENGTH_BYTES:
                 return at
-            self._total = LENGTH_BYTES + self._checked_length(bytes(partial))
-        taken = min(self._total - len(partial), len(view) - at)
+            self.announced_bytes = LENGTH_BYTES + self._checked_length(bytes(partial))
+        taken = min(self.announced_bytes - len(partial), len(view) - at)
         partial += view[at : at + taken]
-        if len(partial) == self._total:
+        if len(partial) == self.announced_bytes:
             frames.append(memoryview(partial)[LENGTH_BYTES:])
             # A new buffer, because the message may refer to the bytes of the old one.
-            self._partial, self._total = bytearray(), 0
+            self._partial, self.announced_bytes = bytearray(), 0
         return at + taken
 
     def _checked_length(self, prefix: bytes) -> int:

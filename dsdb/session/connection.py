@@ -43,6 +43,10 @@ REQUEST_TIMES = 4
 NOTIFICATION_BYTES = 256 << 10
 """Bytes of notifications in one send."""
 
+WAITING_ROWS = "the rows that wait for the client need"
+"""Begins the error if they take too much memory."""
+_READ_ERRORS = (ProtocolError, trio.BrokenResourceError, trio.ClosedResourceError, OSError)
+
 Message = TypeVar("Message")
 
 
@@ -64,7 +68,9 @@ class ClientConnection(abc.ABC, Generic[Message]):
         # Their bytes, with those of the running statement, and the memory that they take.
         self._inbox_bytes = 0
         self._requests = Holding()
-        # Frames that wait to be sent.
+        # Size of the message of which only a part has arrived.  `_take` sets it.
+        self._announced_bytes = 0
+        # Frames that wait to be sent.  Their size may lack those of a few bytes, of which a request has one or two.
         self._outbox: list[bytes | pa.Buffer] = []
         self._outbox_bytes = 0
         self._answers = Holding()
@@ -87,11 +93,6 @@ class ClientConnection(abc.ABC, Generic[Message]):
     @abc.abstractmethod
     def _take(self, data: bytes) -> None:
         """Handle received messages for the running statement now, and put the others into the inbox.  Raises ProtocolError."""
-
-    @property
-    @abc.abstractmethod
-    def _announced_bytes(self) -> int:
-        """Size of the message of which only a part has arrived."""
 
     @abc.abstractmethod
     def _answer_interruption(self, running_id: int, error: SqlError) -> None:
@@ -174,10 +175,12 @@ class ClientConnection(abc.ABC, Generic[Message]):
             if self._answers.size:
                 self._answers.close()
 
-    def _add_answer(self, size: int) -> None:
-        """Count a part of an answer that is about to be queued while its statement runs.  Raises OutOfMemoryError."""
-        if self._outbox_bytes + size > FREE_BYTES:
-            self._answers.cover_or_fail(self._outbox_bytes + size, "the rows that wait for the client need")
+    def queue_rows(self, data: bytes) -> None:
+        """Queue encoded rows.  Raises OutOfMemoryError."""
+        if (size := self._outbox_bytes + len(data)) > FREE_BYTES:
+            self._answers.cover_or_fail(size, WAITING_ROWS)
+        self._outbox.append(data)
+        self._outbox_bytes = size
 
     async def _wait_for_room(self) -> None:
         """Wait until the connection takes more bytes.  Raises ClientGoneError."""
@@ -248,26 +251,22 @@ class ClientConnection(abc.ABC, Generic[Message]):
                 # The watcher is reading.  It puts its messages into the inbox and ends.
                 await self._watcher_ended.wait()
             else:
-                await self._receive()
+                try:
+                    self._is_at_end = not (data := await self._link.receive())
+                    self._take(data)
+                except _READ_ERRORS as error:
+                    self._stop_reading(error)
                 if (size := self._inbox_bytes + self._announced_bytes) > FREE_BYTES:
                     await self._make_room(size * REQUEST_TIMES)
                 elif not self._inbox:
                     self._requests.close()
         return self._inbox.popleft()
 
-    async def _receive(self) -> None:
-        """Read once.  Set `_is_at_end` at the end of the connection, and `_fault` if the client breaks the protocol."""
-        try:
-            data = await self._link.receive()
-        except (trio.BrokenResourceError, trio.ClosedResourceError, OSError):
-            data = b""
-        try:
-            if data:
-                self._take(data)
-            else:
-                self._is_at_end = True
-        except ProtocolError as error:
+    def _stop_reading(self, error: Exception) -> None:
+        if isinstance(error, ProtocolError):
             self._fault = error
+        else:
+            self._is_at_end = True
 
     async def _make_room(self, size: int) -> None:
         """Wait until the node has memory for a large request.  If it does not get it in time, end the session with 53200."""
@@ -295,7 +294,11 @@ class ClientConnection(abc.ABC, Generic[Message]):
     async def _read_during_statement(self) -> None:
         try:
             while True:
-                await self._receive()
+                try:
+                    self._is_at_end = not (data := await self._link.receive())
+                    self._take(data)
+                except _READ_ERRORS as error:
+                    self._stop_reading(error)
                 if self._is_at_end or self._fault is not None:
                     if self.session.running_id and self.session.state.settings["cancel_on_disconnect"] == "on":
                         self.session.interrupt(None)

@@ -11,7 +11,6 @@ Invariants:
 """
 
 import logging
-from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
@@ -28,10 +27,8 @@ from dsdb.session.native.answer import final_error
 from dsdb.session.native.handshake import accept_native
 from dsdb.session.port import StatementPort
 from dsdb.session.postgres.handshake import accept_postgres
+from dsdb.session.running_statements import RunningStatements
 from dsdb.session.session import NEVER, Session, SessionStatistics
-from dsdb.session.slow_statements import SlowStatements
-from dsdb.session.statement_outcomes import StatementOutcomes
-from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.session.web_client import APPLICATION
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.port import CatalogSnapshot
@@ -55,8 +52,6 @@ from dsdb.sql.types.sql_type import SqlType
 
 _LOG = logging.getLogger(__name__)
 
-LATENCIES_MAX = 1_024
-"""Latencies that are kept for their reader."""
 SESSION_ID_MS = 10
 """The first session id after a restart rises by one in this time, so it stays ahead of up to 100 new sessions a second."""
 
@@ -93,40 +88,29 @@ class SessionServer:
         """The services for replication connections; None if the node has none."""
         self.counters = Counters(lambda: 0)
         """The node replaces them with its own."""
-        self.slow_statements = SlowStatements()
-        self.statement_statistics = StatementStatistics()
-        self.outcomes = StatementOutcomes()
-        self.latencies: deque[float] = deque(maxlen=LATENCIES_MAX)
-        """Seconds of the latest statements, and lags of the event loop between them.  Their reader clears them."""
-        self.ended = 0
-        """Statements that have ended."""
+        self.running = RunningStatements[Session]()
         self._ended_by_busiest = 0
-        # In the order in which they began, each with the statements that it has ended since `count_statements`.
-        self._sessions: dict[Session, int] = {}
+        # In the order in which they began.
+        self._sessions: dict[Session, None] = {}
         self._by_pid: dict[int, Session] = {}
-        self._running: dict[Session, None] = {}
-        # Sessions that a timeout ends unless a statement comes.
-        self._idle: dict[Session, None] = {}
         self._next_session_id = 1
-        self._statements = 0
         # Accepted connections, including those that have not sent a Hello.
         self._admitted = 0
         self._is_draining = False
         # The reason to refuse new sessions while the node keeps running.
         self._refusal: str | None = None
-        # Set while the sweep sleeps because no statement runs.
-        self._sweep_asleep: trio.Event | None = None
         self._session_ended = trio.Event()
 
     def statistics(self) -> SessionStatistics:
         """Return the number of sessions and statements."""
-        return SessionStatistics(sessions=len(self._sessions), running=len(self._running), statements=self._statements)
+        return SessionStatistics(sessions=len(self._sessions), running=len(self.running.sessions), statements=self.running.begun)
 
     def count_statements(self) -> tuple[int, int]:
         """Return two totals: all statements that have ended, and those of the busiest session between each two calls."""
-        self._ended_by_busiest += max(self._sessions.values(), default=0)
-        self._sessions.update(dict.fromkeys(self._sessions, 0))
-        return self.ended, self._ended_by_busiest
+        self._ended_by_busiest += max([session.ended for session in self._sessions], default=0)
+        for session in self._sessions:
+            session.ended = 0
+        return self.running.ended, self._ended_by_busiest
 
     def open_transactions(self, now_us: int) -> list[OpenTransactionInfo]:
         """Return the open transactions, and the statements that run outside one, by session.
@@ -148,18 +132,18 @@ class SessionServer:
 
         now_us: the wall clock.
         """
-        return self.slow_statements.describe(self.node_id, now_us)
+        return self.running.slow_statements.describe(self.node_id, now_us)
 
     def describe_statements(self, now_us: int) -> list[StatementInfo]:
         """Return the statements since the start, by form.
 
         now_us: the wall clock.
         """
-        return self.statement_statistics.describe(self.node_id, now_us)
+        return self.running.statistics.describe(self.node_id, now_us)
 
     def reset_statements(self) -> None:
         """Reset the statistics of statements."""
-        self.statement_statistics.reset()
+        self.running.statistics.reset()
 
     def count_times(self) -> None:
         """Add the times of the open sessions to the node's counters."""
@@ -201,52 +185,23 @@ class SessionServer:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check running statements and idle transactions until cancelled."""
         task_status.started()
-        statements = self._statements
+        statements = self.running.begun
         while True:
             # Between short statements the sweep goes on, because falling asleep and waking cost more.
-            if not self._running and statements == self._statements:
-                self._sweep_asleep = trio.Event()
-                with trio.move_on_at(min((session.idle_deadline for session in self._idle), default=NEVER)):
-                    await self._sweep_asleep.wait()
-            statements, due = self._statements, trio.current_time() + self.limits.sweep_seconds
+            if not self.running.sessions and statements == self.running.begun:
+                self.running.sweep_asleep = woken = trio.Event()
+                with trio.move_on_at(min((session.idle_deadline for session in self.running.limited), default=NEVER)):
+                    await woken.wait()
+            statements, due = self.running.begun, trio.current_time() + self.limits.sweep_seconds
             await beats.sleep_until(due)
             now = trio.current_time()
             self.slots.note_lag(now - due)
-            self.latencies.append(now - due)
-            for session in list(self._running):
+            self.running.latencies.append(now - due)
+            for session in list(self.running.sessions):
                 session.sweep(now)
-            for session in [session for session in self._idle if now >= session.idle_deadline]:
-                del self._idle[session]
+            for session in [session for session in self.running.limited if now >= session.idle_deadline]:
+                del self.running.limited[session]
                 session.end_idle()
-
-    def statement_began(self, session: Session) -> None:
-        """Record that a session has started a statement."""
-        self._statements += 1
-        self._running[session] = None
-        self._idle.pop(session, None)
-        if self._sweep_asleep is not None:
-            self._wake_sweep()
-
-    def _wake_sweep(self) -> None:
-        if self._sweep_asleep is not None:
-            self._sweep_asleep.set()
-            self._sweep_asleep = None
-
-    def statement_ended(self, session: Session, runs: int, seconds: float) -> None:
-        """Record that a session's statement has ended, after so many runs and seconds."""
-        self.ended += 1
-        if session in self._sessions:
-            self._sessions[session] += 1
-        self.latencies.append(seconds)
-        self._statements += runs - 1
-        self._running.pop(session, None)
-        if session.state.settings.limits_pauses:
-            self._watch_idle(session)
-
-    def _watch_idle(self, session: Session) -> None:
-        if session.idle_deadline < NEVER:
-            self._idle[session] = None
-            self._wake_sweep()
 
     def locks(self) -> list[SessionLocks]:
         """Return the advisory locks and table locks of each session."""
@@ -299,11 +254,12 @@ class SessionServer:
 
     def remove(self, session: Session) -> None:
         """Forget a session that has ended."""
-        if self._sessions.pop(session, None) is not None:
+        if session in self._sessions:
+            del self._sessions[session]
             self._count_times(session, has_ended=True)
         self._by_pid.pop(session.state.pid, None)
-        self._running.pop(session, None)
-        self._idle.pop(session, None)
+        self.running.sessions.pop(session, None)
+        self.running.limited.pop(session, None)
         session.state.end()
         self._session_ended.set()
 
@@ -338,7 +294,7 @@ class SessionServer:
             self._note_log_in(user, database, client, settings.get("application_name", ""), error.sqlstate)
             raise
         self._note_log_in(user, database, client, settings.get("application_name", ""), "ok")
-        self._watch_idle(session)
+        session.watch_pause()
         port, has_tls = client.ends[1][1] if client.ends else 0, "off" if client.encryption is None else "on"
         session.state.own_constants = {"max_connections": str(self.limits.sessions_max), "port": str(port), "ssl": has_tls}
         if found is not None:
@@ -378,14 +334,14 @@ class SessionServer:
             self._next_session_id += 1
         state = SessionState(database=database, user=user, budget=self.memory)
         ACCOUNT.set(state.memory)
-        session = Session(self._executor, self, self.limits, session_id=self._next_session_id, state=state)
+        session = Session(self._executor, self.running, self.limits, self.counters, session_id=self._next_session_id, state=state)
         state.product, state.slots = self.server_version, self.slots
         state.node_id, state.pid = self.node_id, process_id(self.node_id, session.session_id)
         state.locks.pid = state.pid
         SESSION_PID.set(state.pid)
         begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
         self._next_session_id += 1
-        self._sessions[session], self._by_pid[state.pid] = 0, session
+        self._sessions[session], self._by_pid[state.pid] = None, session
         return session
 
     def refuse_new(self, reason: str | None) -> None:

@@ -24,9 +24,8 @@ from dsdb.protocol.errors import ProtocolError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove
 from dsdb.session.port import StatementPort
-from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
-from dsdb.session.statement_outcomes import StatementOutcomes
-from dsdb.session.statement_statistics import StatementStatistics
+from dsdb.session.running_statements import RunningStatements
+from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX
 from dsdb.sql.errors import (
     AdminShutdownError,
     IdleInTransactionError,
@@ -98,21 +97,6 @@ class SessionStatistics(msgspec.Struct, frozen=True, kw_only=True):
     statements: int
 
 
-class RunningStatements(Protocol):
-    """Receives the begin and end of each statement, so that the sweep checks running ones."""
-
-    slow_statements: SlowStatements
-    statement_statistics: StatementStatistics
-    outcomes: StatementOutcomes
-    counters: Counters
-
-    def statement_began(self, session: "Session") -> None:
-        """Record the begin of a statement."""
-
-    def statement_ended(self, session: "Session", runs: int, seconds: float) -> None:
-        """Record the end of a statement that ran so many times, and took so long."""
-
-
 class Admission(Protocol):
     """Opens sessions for clients of all protocols."""
 
@@ -148,12 +132,19 @@ class Session:
     """One client's session."""
 
     def __init__(
-        self, executor: StatementPort, running: RunningStatements, limits: SessionLimits, *, session_id: int, state: SessionState
+        self,
+        executor: StatementPort,
+        running: "RunningStatements[Session]",
+        limits: SessionLimits,
+        counters: Counters,
+        *,
+        session_id: int,
+        state: SessionState,
     ) -> None:
         self.session_id = session_id
         self.executor = executor
         self.state = state
-        self._running_statements, self.counters = running, running.counters
+        self._running_statements, self.counters = running, counters
         self._limits = limits
         self.running_id = 0
         """The number that the protocol gives to the running statement, 0 if none runs."""
@@ -166,6 +157,8 @@ class Session:
         self._text = ""
         self._has_failed = False
         self._runs = 1
+        self.ended = 0
+        """Statements that it has ended since the server last counted them."""
         self.parameters: Sequence[Parameter] = ()
         """The parameters of the running statement."""
         # The shortened text of the running or last statement, for lists of sessions.
@@ -325,17 +318,23 @@ class Session:
 
     def begin_statement(self, running_id: int, text: str, timeout_ms: int = 0) -> None:
         """Record that a statement begins.  timeout_ms: 0 for the session's setting."""
-        state = self.state
+        state, running = self.state, self._running_statements
         state.has_committed, state.query_text = False, text
-        state.memory.begin_statement()
-        self.running_id = running_id
-        self._text, self._has_failed, self._runs = text, False, 1
+        if state.memory.taken_bytes or state.memory.earlier_bytes:
+            state.memory.begin_statement()
+        self.running_id, self._text, self._has_failed, self._runs = running_id, text, False, 1
         self._statement = text[: self._limits.shown_statement_chars_max]
-        self._began = self._now()
+        self._began = began = self._now()
         if state.transaction is not None:
-            self.times.idle_in_transaction_s += self._began - self._idle_since
-        self._set_deadline(self._began, timeout_ms)
-        self._running_statements.statement_began(self)
+            self.times.idle_in_transaction_s += began - self._idle_since
+        if timeout_ms or state.settings.statement_timeout_ms or state.settings.transaction_timeout_ms:
+            self._set_deadline(began, timeout_ms)
+        else:
+            self._deadline = self._transaction_deadline = NEVER
+        running.sessions[self] = None
+        running.begun += 1
+        if running.sweep_asleep is not None:
+            running.wake_sweep()
 
     def begin_stream(self, sender: SenderInfo) -> None:
         """Record that the running statement streams from a replication slot, which has no time limit."""
@@ -368,32 +367,38 @@ class Session:
 
     def end_statement(self, *, is_recorded: bool = True) -> None:
         """Record that the statement has ended.  is_recorded: also among slow statements, if it was slow."""
-        state, running = self.state, self._running_statements
+        state, running, runs = self.state, self._running_statements, self._runs
         self.running_id, state.statement_txn, state.inputs, state.query_text = 0, None, NO_INPUTS, None
         now = self._idle_since = self._now()
-        self.times.active_s += now - self._began
-        if state.transaction is not None:
-            self._time_transaction(now)
+        seconds = now - self._began
+        self.times.active_s += seconds
         if is_recorded:
-            user, database, text, seconds = state.login_user, state.database, self._text, now - self._began
-            running.statement_statistics.record(
-                user=user,
-                database=database,
-                text=text,
-                seconds=seconds,
-                has_failed=self._has_failed,
-                now=now,
-                runs=self._runs,
-                parameters=self.parameters,
-            )
-            running.outcomes.record(seconds, self._runs)
+            user, database, text = state.login_user, state.database, self._text
+            running.statistics.record(user, database, text, seconds, self._has_failed, now, runs, self.parameters)
+            running.outcomes.record(seconds, runs)
             if seconds >= state.settings.logged_from_s:
                 shown = without_passwords(text[:STATEMENT_CHARS_MAX])
                 _LOG.info("process %d of %r in %r: duration: %.3f ms  statement: %r", state.pid, user, database, seconds * 1000, shown)
             if seconds > SLOW_S:
                 running.slow_statements.record(user=user, database=database, text=text, parameters=self.parameters, seconds=seconds)
         self._text, self.parameters = "", ()
-        running.statement_ended(self, self._runs, now - self._began)
+        self.ended += 1
+        running.ended += 1
+        running.begun += runs - 1
+        running.latencies.append(seconds)
+        running.sessions.pop(self, None)
+        if state.settings.limits_pauses:
+            if state.transaction is not None:
+                self._time_transaction(now)
+            self.watch_pause()
+        else:
+            self._transaction_deadline = NEVER
+
+    def watch_pause(self) -> None:
+        """Have the sweep end the session if it stays idle beyond a timeout."""
+        if self.idle_deadline < NEVER:
+            self._running_statements.limited[self] = None
+            self._running_statements.wake_sweep()
 
     def fail_statement(self, error: Exception) -> SqlError:
         """Fail the open transaction, and return the error for the client.

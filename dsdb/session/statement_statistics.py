@@ -43,6 +43,9 @@ def form_of(text: str) -> str:
     return _form_of(scan(text if len(text) <= SCANNED_CHARS_MAX else text[:FORM_CHARS_MAX])[0])
 
 
+_known_form = lru_cache(ENTRIES_MAX)(form_of)
+
+
 @lru_cache(ENTRIES_MAX)
 def _form_of(fingerprint: Fingerprint) -> str:
     text = fingerprint.text()
@@ -87,7 +90,6 @@ class StatementStatistics:
 
     def record(
         self,
-        *,
         user: str,
         database: str,
         text: str,
@@ -98,7 +100,7 @@ class StatementStatistics:
         parameters: Sequence[Parameter] = (),
     ) -> None:
         """Record runs that end now, and took so long together.  now: in trio's time."""
-        key = (user, database, form := form_of(text))
+        key = (user, database, form := _known_form(text) if len(text) <= FORM_CHARS_MAX else form_of(text))
         entry = self._entries.pop(key, None)
         if entry is None:
             entry = _Entry()

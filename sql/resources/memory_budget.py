@@ -98,15 +98,15 @@ class MemoryBudget:
 class Account:
     """The memory of one session, or of all work that belongs to none."""
 
-    __slots__ = ("_earlier_bytes", "_session_bytes_max", "_statement_bytes_max", "budget", "taken_bytes")
+    __slots__ = ("_session_bytes_max", "_statement_bytes_max", "budget", "earlier_bytes", "taken_bytes")
 
     def __init__(self, budget: MemoryBudget) -> None:
         self.budget = budget
         self.taken_bytes = 0
         """Bytes taken, including those whose return the budget has not noticed yet."""
         self._session_bytes_max = self._statement_bytes_max = sys.maxsize
-        # Taken before the running statement.
-        self._earlier_bytes = 0
+        self.earlier_bytes = 0
+        """Bytes taken before the running statement."""
 
     def limit(self, session_bytes: int, statement_bytes: int) -> None:
         """Set the limits of the session, and of what one statement adds; 0 for none."""
@@ -116,12 +116,12 @@ class Account:
         """Count what is taken from now on for the next statement."""
         if self.taken_bytes:
             self.budget.settle()
-        self._earlier_bytes = self.taken_bytes
+        self.earlier_bytes = self.taken_bytes
 
     def exceeded(self, size: int) -> str | None:
         """Return the setting that forbids to take so much more."""
         taken = self.taken_bytes + size
-        if taken - self._earlier_bytes > self._statement_bytes_max:
+        if taken - self.earlier_bytes > self._statement_bytes_max:
             return "statement_memory"
         return "session_memory" if taken > self._session_bytes_max else None
 

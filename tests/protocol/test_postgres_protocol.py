@@ -33,7 +33,7 @@ from dsdb.protocol.postgres.messages import (
     Terminate,
     TooLarge,
     decode_first,
-    decode_message,
+    decode_messages,
     is_postgres,
 )
 from dsdb.protocol.postgres.states import ServerSide
@@ -143,7 +143,7 @@ def test_messages_are_read_from_pieces_of_any_size(size: int) -> None:
     reader, found = MessageReader(message_bytes_max=1_000), []
     data = b"".join(encoded for encoded, _ in MESSAGES)
     for at in range(0, len(data), size):
-        found += [decode_message(kind, fields) for kind, fields in reader.receive(data[at : at + size])]
+        found += decode_messages(reader.receive(data[at : at + size]))
     assert found == [expected for _, expected in MESSAGES]
 
 
@@ -152,7 +152,7 @@ def test_a_statement_above_the_limit_is_dropped_without_being_stored(size: int) 
     reader, found = MessageReader(message_bytes_max=20, droppable=b"Q"), []
     data = message(b"S") + message(b"Q", b"x" * 16 + b"\0") + message(b"Q", b"x" * 15 + b"\0")
     for at in range(0, len(data), size):
-        found += [decode_message(kind, fields) for kind, fields in reader.receive(data[at : at + size])]
+        found += decode_messages(reader.receive(data[at : at + size]))
         assert reader.announced_bytes <= 21
     assert found == [Sync(), TooLarge(instead_of=Query, size_bytes=21), Query(text="x" * 15)]
 
@@ -176,7 +176,7 @@ def test_a_statement_above_the_limit_is_dropped_without_being_stored(size: int) 
 )
 def test_invalid_messages_are_refused(data: bytes) -> None:
     with pytest.raises(ProtocolError):
-        [decode_message(kind, fields) for kind, fields in MessageReader(message_bytes_max=1_000, droppable=b"Q").receive(data)]
+        decode_messages(MessageReader(message_bytes_max=1_000, droppable=b"Q").receive(data))
 
 
 def test_the_first_bytes_identify_the_protocol() -> None:
@@ -283,7 +283,7 @@ def test_the_end_mark_of_csv_may_complete_a_part() -> None:
 @given(st.binary(max_size=30), st.sampled_from(b"QPBDECHSXdcf"))
 def test_random_messages_are_read_or_refused(data: bytes, kind: int) -> None:
     with contextlib.suppress(ProtocolError):
-        assert decode_message(kind, data) is not None
+        assert len(decode_messages([(kind, data)])) == 1
     with contextlib.suppress(ProtocolError):
         assert decode_first(data) is not None
 

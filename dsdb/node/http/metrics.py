@@ -69,8 +69,8 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "memory_held_bytes": ("Memory that sessions hold, of twice --query-memory", float(parts.sessions.memory.taken_bytes), False),
         "memory_refused": ("Times that a session got no more memory", float(parts.sessions.memory.refused), True),
         "statements": ("Statements since the start", float(sessions.statements), True),
-        "statement_errors": ("Errors that clients got", float(parts.sessions.outcomes.errors), True),
-        "statement_conflicts": ("Errors 40001, 40P01 and 55P03 that clients got", float(parts.sessions.outcomes.conflicts), True),
+        "statement_errors": ("Errors that clients got", float(parts.sessions.running.outcomes.errors), True),
+        "statement_conflicts": ("Errors 40001, 40P01 and 55P03 that clients got", float(parts.sessions.running.outcomes.conflicts), True),
         "nodes_known": ("Nodes in the directory", float(len(parts.directory.entries())), False),
         "links_broken": ("Nodes that this one reaches only through a third", float(len(parts.peers.detours())), False),
         "connections_relayed": ("Connections that this node relays between two others", float(parts.rpc.tunnels), False),
@@ -112,7 +112,7 @@ def families(parts: "NodeParts | None") -> Iterator[Metric]:
     """Yield the metrics that are more than one number of every node: with buckets or labels, or with a value at one node only."""
     if parts is None:
         return
-    latencies = parts.sessions.outcomes.latencies()
+    latencies = parts.sessions.running.outcomes.latencies()
     buckets = list(zip([*map(str, BOUNDS_S), "+Inf"], accumulate(latencies.counts)))
     yield HistogramMetricFamily("dsdb_statement_duration_seconds", "Latency of statements", buckets=buckets, sum_value=latencies.total_s)
     failures = CounterMetricFamily("dsdb_task_failures", "Failures of background tasks, which were tried again", labels=["task"])

@@ -34,11 +34,8 @@ class MessageReader:
         self._partial = bytearray()
         self.bytes_to_drop = 0
         """Bytes of a dropped message that have not arrived yet."""
-
-    @property
-    def announced_bytes(self) -> int:
-        """Return the size of the incomplete message; 0 if there is none, or its length is unknown."""
-        return self._length(self._partial, 0) if len(self._partial) >= HEAD_BYTES else 0
+        self.announced_bytes = 0
+        """Size of the incomplete message; 0 if there is none, or its length is unknown."""
 
     def receive(self, data: bytes) -> list[tuple[int, bytes]]:
         """Return the type and the fields of each message that these bytes complete, or whose head shows that it is dropped.
@@ -47,9 +44,10 @@ class MessageReader:
         """
         if self._partial:
             self._partial += data
-            if len(self._partial) < HEAD_BYTES or len(self._partial) < self._length(self._partial, 0) <= 1 + self._bytes_max:
+            self.announced_bytes = 0 if len(self._partial) < HEAD_BYTES else self._length(self._partial, 0)
+            if len(self._partial) < HEAD_BYTES or len(self._partial) < self.announced_bytes <= 1 + self._bytes_max:
                 return []
-            data, self._partial = bytes(self._partial), bytearray()
+            data, self._partial, self.announced_bytes = bytes(self._partial), bytearray(), 0
         found, at, size, bytes_max = [], self.bytes_to_drop, len(data), self._bytes_max
         while at + HEAD_BYTES <= size:
             kind, length = _HEAD.unpack_from(data, at)
@@ -58,6 +56,7 @@ class MessageReader:
                 self._length(data, at)  # raises unless the message may be dropped
                 found.append((DROPPED, data[at : at + HEAD_BYTES]))
             elif end > size:
+                self.announced_bytes = 1 + length
                 break
             else:
                 found.append((kind, data[at + HEAD_BYTES : end]))

@@ -18,10 +18,10 @@ An ErrorResponse ends a Query, or makes the node skip all messages up to the nex
 
 import struct
 from collections.abc import Callable, Sequence
-from functools import cache, lru_cache
-from itertools import groupby, product
+from functools import lru_cache
+from itertools import groupby
 from operator import itemgetter
-from typing import Any, TypeAlias, cast
+from typing import TypeAlias
 
 import msgspec
 
@@ -35,8 +35,6 @@ VERSION_3 = 3
 CANCEL_CODE, SSL_CODE, GSS_CODE = 80877102, 80877103, 80877104
 FIRST_BYTES = 8
 """Size of the part of a client's first message that identifies the protocol: its length and its code."""
-COMPILED_COLUMNS_MAX = 64
-"""Rows of up to so many columns have a compiled encoder."""
 
 POSTGRES_TLS = struct.pack(">ii", FIRST_BYTES, SSL_CODE)
 POSTGRES_GSS = struct.pack(">ii", FIRST_BYTES, GSS_CODE)
@@ -179,7 +177,7 @@ _WITH_TEXTS: dict[int, type] = dict(zip(b"QPBDECf", (Query, Parse, Bind, Describ
 DROPPABLE: dict[int, type] = {ord("Q"): Query, ord("P"): Parse, ord("B"): Bind, ord("d"): CopyData, ord("F"): FunctionCall}
 """The messages whose size depends on the user's statement or data, by type."""
 
-_BIND, _COPY_DATA = b"Bd"
+_BIND, _QUERY, _COPY_DATA = b"BQd"
 _REPEATED = frozenset(b"PDESCH")
 """Types of the messages that clients send again and again with the same bytes, so that their decoding is cached."""
 CACHED_MAX, CACHED_BYTES_MAX = 1_024, 4_096
@@ -221,9 +219,18 @@ def decode_first(data: bytes) -> FirstMessage:
     return Startup(minor=code & 0xFFFF, parameters=parameters)
 
 
-def decode_message(kind: int, data: bytes) -> ClientMessage:
-    """Decode a client's message by its type.  Raises ProtocolError."""
-    return _decode_repeated(kind, data) if kind in _REPEATED and len(data) <= CACHED_BYTES_MAX else _decode(kind, data)
+def decode_messages(messages: list[tuple[int, bytes]]) -> list[ClientMessage]:
+    """Decode a client's messages, each given by its type and its fields.  Raises ProtocolError."""
+    found: list[ClientMessage] = []
+    for kind, data in messages:
+        try:
+            if kind in _REPEATED and len(data) <= CACHED_BYTES_MAX:
+                found.append(_decode_repeated(kind, data))
+            else:
+                found.append(_bind(data) if kind == _BIND else _query(data) if kind == _QUERY else _decode(kind, data))
+        except NotUtf8Error as error:
+            found.append(NotUtf8(instead_of=_WITH_TEXTS[kind], reason=str(error)))
+    return found
 
 
 def joined_rows(messages: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
@@ -236,16 +243,10 @@ def joined_rows(messages: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
 
 
 def _decode(kind: int, data: bytes) -> ClientMessage:
-    try:
-        if kind == _BIND:
-            return _bind(data)
-        decode = _DECODERS.get(kind)
-        if decode is None:
-            raise ProtocolError(f"invalid frontend message type {kind}")
-        fields = Fields(data)
-        found = decode(fields)
-    except NotUtf8Error as error:
-        return NotUtf8(instead_of=_WITH_TEXTS[kind], reason=str(error))
+    decode = _DECODERS.get(kind)
+    if decode is None:
+        raise ProtocolError(f"invalid frontend message type {kind}")
+    found = decode(fields := Fields(data))
     fields.end()
     return found
 
@@ -257,13 +258,20 @@ def _parse(fields: Fields) -> Parse:
     return Parse(name=fields.text(), text=fields.text(), types=tuple([fields.int32() & 0xFFFFFFFF for _ in range(fields.count())]))
 
 
-def _bind(data: bytes) -> Bind:
-    """Decode a Bind without `Fields`, because each statement has one."""
+def _query(data: bytes) -> ClientMessage:
+    """Decode a Query without `Fields`, unless it is invalid."""
     try:
-        portal, statement, data = data.split(b"\0", 2)
-        at = 2 + 2 * (data[0] << 8 | data[1])
-        formats, count = _formats(data[:at]), data[at] << 8 | data[at + 1]
-        at += 2
+        return Query(text=data[:-1].decode()) if data and data.find(0) == len(data) - 1 else _decode(_QUERY, data)
+    except UnicodeDecodeError:
+        return _decode(_QUERY, data)
+
+
+def _bind(data: bytes) -> Bind:
+    """Decode a Bind.  Only its values differ between the runs of a statement, so the parts around them are decoded once."""
+    try:
+        at = data.index(0, data.index(0) + 1) + 1
+        at += 4 + 2 * (data[at] << 8 | data[at + 1])
+        portal, statement, formats, count = (_cached_bind_head if at <= CACHED_BYTES_MAX else _bind_head)(data[:at])
         values: list[bytes | None] = []
         for _ in range(count):
             (size,) = _LENGTH.unpack_from(data, at)
@@ -273,17 +281,21 @@ def _bind(data: bytes) -> Bind:
             at += 4 if size < 0 else 4 + size
     except (ValueError, IndexError, struct.error):
         raise ProtocolError("a message ends in the middle of a field") from None
+    results = (_cached_formats if len(data) - at <= CACHED_BYTES_MAX else _formats)(data[at:])
+    return Bind(portal=portal, statement=statement, formats=formats, values=tuple(values), result_formats=results)
+
+
+def _bind_head(data: bytes) -> tuple[str, str, tuple[bool, ...], int]:
+    """Decode the names of a Bind, the formats of its values, and their number."""
+    portal, statement, rest = data.split(b"\0", 2)
+    formats, count = _formats(rest[:-2]), int.from_bytes(rest[-2:])
     if 1 < len(formats) != count:
         raise ProtocolError(f"bind message has {len(formats)} parameter formats but {count} parameters")
-    results = _formats(data[at:])
-    return Bind(portal=decode_text(portal), statement=decode_text(statement), formats=formats, values=tuple(values), result_formats=results)
+    return decode_text(portal), decode_text(statement), formats, count
 
 
 def _formats(data: bytes) -> tuple[bool, ...]:
     """Decode a number of format codes, and the codes."""
-    found = _FEW_FORMATS.get(data)
-    if found is not None:
-        return found
     fields = Fields(data)
     codes = [fields.count() for _ in range(fields.count())]
     fields.end()
@@ -292,7 +304,7 @@ def _formats(data: bytes) -> tuple[bool, ...]:
     return tuple(map(bool, codes))
 
 
-_FEW_FORMATS = {struct.pack(f">{count + 1}H", count, *codes): codes for count in range(9) for codes in product((False, True), repeat=count)}
+_cached_bind_head, _cached_formats = lru_cache(CACHED_MAX)(_bind_head), lru_cache(CACHED_MAX)(_formats)
 
 
 def _is_portal(fields: Fields) -> bool:
@@ -345,7 +357,6 @@ READY = {
 }
 _LENGTH = struct.Struct(">i")
 _NULL = _LENGTH.pack(-1)
-_ROW_HEAD = struct.Struct(">ciH")
 _COLUMN = struct.Struct(">IhIhih")
 COLUMNS_MAX = 32_767
 
@@ -415,34 +426,6 @@ def row_description(columns: Sequence[ColumnDescription]) -> bytes:
 def parameter_description(type_ids: Sequence[int]) -> bytes:
     """Encode the types of a statement's parameters."""
     return message(b"t", struct.pack(f">H{len(type_ids)}I", len(type_ids), *type_ids))
-
-
-def data_rows(rows: Sequence[Sequence[Any]], encoders: Sequence[Callable[[Any], bytes]]) -> bytes:
-    """Encode rows.  encoders: for each column, of its values other than None."""
-    if len(encoders) <= COMPILED_COLUMNS_MAX:
-        return _rows_encoder(len(encoders))(rows, *encoders)
-    length_of, head_of, parts = _LENGTH.pack, _ROW_HEAD.pack, []
-    for row in rows:
-        body = b"".join([_NULL if value is None else length_of(len(data := encode(value))) + data for encode, value in zip(encoders, row)])
-        parts += [head_of(b"D", len(body) + 6, len(encoders)), body]
-    return b"".join(parts)
-
-
-@cache
-def _rows_encoder(count: int) -> Callable[..., bytes]:
-    """Compile the loop of `data_rows` for so many columns.  It is twice as fast without a loop over them."""
-    fields = "".join(f"null if row[{at}] is None else length_of(len(data := e{at}(row[{at}]))) + data, " for at in range(count))
-    source = f"""
-def encode(rows, {", ".join(f"e{at}" for at in range(count))}):
-    parts = []
-    for row in rows:
-        body = b"".join(({fields}))
-        parts += head_of(b"D", len(body) + 6, {count}), body
-    return b"".join(parts)
-"""
-    scope: dict[str, Any] = {"null": _NULL, "length_of": _LENGTH.pack, "head_of": _ROW_HEAD.pack}
-    exec(source, scope)
-    return cast(Callable[..., bytes], scope["encode"])
 
 
 def copy_row(values: Sequence[bytes | None]) -> bytes:

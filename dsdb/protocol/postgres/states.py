@@ -61,6 +61,8 @@ TRANSITIONS: dict[tuple[Phase, type], tuple[Phase, bool]] = {
     **{(phase, Terminate): (_CLOSED, False) for phase in (_READY, _SKIPPING, _COPYING)},
 }
 """For each state and message: the next state, and whether the message is handled or dropped."""
+STEADY = {phase: frozenset(kind for (source, kind), to in TRANSITIONS.items() if (source, to) == (phase, (phase, True))) for phase in Phase}
+"""For each state, the messages that are handled and do not change it.  They need not pass `ServerSide.receive`."""
 
 
 class ServerSide:

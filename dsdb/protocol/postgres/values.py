@@ -20,7 +20,7 @@ from dsdb.sql.types.array_format import check_dimensions, check_shape, text_of_i
 from dsdb.sql.types.bulk_parsing import parse_long_array
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.record_format import row_function, row_writer
-from dsdb.sql.types.sql_type import BIGINT, DEFINITIONS, INT, SMALLINT, UNKNOWN, VECTORS, RowFields, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import DEFINITIONS, UNKNOWN, VECTORS, RowFields, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import format_text, parse_text, text_reader, text_writer
 from dsdb.sql.types.type_ids import entry_of, type_modifier
@@ -115,17 +115,11 @@ def _array_encoder(element: SqlType, formats: Formats, *, is_binary: bool) -> Ca
 # Decoding.
 
 
-_DIGITS_MAX = {SMALLINT: 4, INT: 9, BIGINT: 18}
-"""Any number of so many digits fits the type."""
-
-
 def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary: bool, number: int) -> Datum:
     """Decode a parameter.  Raises InvalidBinaryError, and the errors of `parse_text`.  number: of the parameter, for errors."""
     if not is_binary:
         if type_ is UNKNOWN:
             return decode_value(data)
-        if data.isdigit() and len(data) <= _DIGITS_MAX.get(type_, 0):
-            return int(data)
         text = decode_value(data)
         if type_.element is not None and (items := parse_long_array(text, type_)) is not None:
             return items

@@ -16,6 +16,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
+from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import TEXT, TypeName, array_of, plain_type
@@ -89,20 +90,19 @@ def _with_flat_arrays(result: Result) -> Result:
     return result if result.batches is None else msgspec.structs.replace(result, batches=batches(result.batches))
 
 
-def rows_message(
-    stream: int,
-    columns: tuple[ResultColumn, ...],
-    rows: list[Row],
-    *,
-    tag: str,
-    row_count: int | None,
-    more: bool,
-    transaction: TransactionStatus,
-    runs: int = 1,
-) -> Rows:
-    """Return the message for a complete small result."""
-    encoded = _encode_columns(columns)
-    return Rows(stream=stream, columns=encoded, rows=rows, tag=tag, row_count=row_count, more=more, transaction=transaction, runs=runs)
+def rows_frame(stream: int, result: Result, transaction: OpenTransaction | None, *, more: bool) -> bytes:
+    """Encode a complete small result.  transaction: the session's open one."""
+    rows = Rows(
+        stream=stream,
+        columns=_encode_columns(result.columns),
+        rows=result.rows or [],
+        tag=result.tag,
+        row_count=result.row_count,
+        more=more,
+        transaction=TransactionStatus.NONE if transaction is None else transaction.status,
+        runs=result.runs,
+    )
+    return encode_message(rows)
 
 
 def schema_message(stream: int, columns: tuple[ResultColumn, ...]) -> Schema:

@@ -30,7 +30,6 @@ from dsdb.protocol.messages import (
     Notice,
     Ping,
     Pong,
-    Rows,
     ServerMessage,
     TableBatch,
     TableCredit,
@@ -40,8 +39,8 @@ from dsdb.protocol.messages import (
     encode_message,
 )
 from dsdb.protocol.messages import Notification as NotificationMessage
-from dsdb.protocol.states import NodeSide
-from dsdb.session.connection import ClientConnection, ClientGoneError
+from dsdb.protocol.states import NodeSide, SessionPhase
+from dsdb.session.connection import WAITING_ROWS, ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.native.answer import (
@@ -52,7 +51,7 @@ from dsdb.session.native.answer import (
     error_message,
     final_error,
     once,
-    rows_message,
+    rows_frame,
     schema_message,
     with_known_types,
 )
@@ -107,7 +106,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._is_listening = False
 
     async def _serve(self) -> None:
-        while self._side.is_open or self._inbox:
+        while self._inbox or self._side.phase is not SessionPhase.CLOSED:
             if self._inbox:
                 # Statements of a pipeline may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()
@@ -175,7 +174,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self._state.inputs = await self._input_reader.inputs()
         left = len(statements)
         if not left:
-            self._queue(rows_message(message.stream, (), [], tag="", row_count=None, more=False, transaction=self._state.status))
+            self.queue_rows(rows_frame(message.stream, Result(""), self._state.transaction, more=False))
         elif left > 1 and parameters:
             raise FeatureNotSupportedError(
                 "parameters cannot be given to several statements at once", hint="Send each statement on its own."
@@ -261,18 +260,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         elif result.rows is not None and len(result.rows) > message.inline_rows_max and result.columns:
             await self._answer_stream(message, result, once(batch_of_rows(result.rows, result.columns)), more=more)
         else:
-            self._queue_rows(
-                rows_message(
-                    stream,
-                    result.columns,
-                    result.rows or [],
-                    tag=result.tag,
-                    row_count=result.row_count,
-                    more=more,
-                    transaction=self._state.status,
-                    runs=result.runs,
-                )
-            )
+            self.queue_rows(rows_frame(stream, result, self._state.transaction, more=more))
 
     async def _answer_batches(self, message: Execute, result: Result, *, more: bool) -> None:
         """Stream batches.  A result that turns out to be small is sent as rows, so that its client needs no Arrow."""
@@ -290,9 +278,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
         rows: list[Row] = []
         for batch in first:
             rows += rows_of_batch(batch, result.columns)
-        tag = f"{result.tag} {held}"
-        status = self._state.status
-        self._queue_rows(rows_message(message.stream, result.columns, rows, tag=tag, row_count=held, more=more, transaction=status))
+        whole = Result(f"{result.tag} {held}", result.columns, rows, row_count=held)
+        self.queue_rows(rows_frame(message.stream, whole, self._state.transaction, more=more))
 
     async def _answer_stream(self, message: Execute, result: Result, batches: AsyncIterator[pa.RecordBatch], *, more: bool) -> None:
         stream, rows = message.stream, 0
@@ -320,7 +307,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
                 f"a row of the result has {size} bytes: at most {self._limits.response_bytes_max} can be sent",
                 hint="Select a part of its values.",
             )
-        self._add_answer(size)
+        self._answers.cover_or_fail(self._outbox_bytes + size, WAITING_ROWS)
         self._credit_bytes -= size
         self._outbox += [batch_head(stream, size), *parts]
         self._outbox_bytes += BATCH_HEAD_BYTES + size
@@ -347,13 +334,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
     def _queue_notification(self, notification: Notification) -> None:
         self._queue(NotificationMessage(channel=notification.channel.name, payload=notification.payload, pid=notification.pid))
 
-    def _queue_rows(self, message: Rows) -> None:
-        """Queue a whole result.  Raises OutOfMemoryError."""
-        data = encode_message(message)
-        self._add_answer(len(data))
-        self._outbox.append(data)
-        self._outbox_bytes += len(data)
-
     # Reading.
 
     def _take(self, data: bytes) -> None:
@@ -363,6 +343,9 @@ class NativeConnection(ClientConnection[ClientMessage]):
             if type(message) is Execute or not self._take_out_of_band(message):
                 self._inbox.append(message)
                 self._inbox_bytes += len(frame)
+        # The client sends no more rows of tables than it has credit for.
+        announced = self._reader.announced_bytes
+        self._announced_bytes = 0 if announced and self._reader.begins_with(TABLE_BATCH) else announced
 
     def _take_out_of_band(self, message: ClientMessage) -> bool:
         """Handle a message for a statement that runs or waits.  Return False for others."""
@@ -375,12 +358,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
         else:
             return False
         return True
-
-    @property
-    def _announced_bytes(self) -> int:
-        # The client sends no more rows of tables than it has credit for.
-        announced = self._reader.announced_bytes
-        return 0 if announced and self._reader.begins_with(TABLE_BATCH) else announced
 
     def _cancel(self, message: Cancel) -> None:
         stream, running = message.stream, self.session.running_id

@@ -14,7 +14,8 @@ import re
 import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from itertools import starmap
+from itertools import compress, cycle
+from operator import length_hint
 from typing import Any
 
 import pyarrow as pa
@@ -43,8 +44,7 @@ from dsdb.protocol.postgres.messages import (
     Sync,
     TooLarge,
     command_complete,
-    data_rows,
-    decode_message,
+    decode_messages,
     error_response,
     joined_rows,
     notice_response,
@@ -52,25 +52,15 @@ from dsdb.protocol.postgres.messages import (
     parameter_description,
     parameter_status,
 )
-from dsdb.protocol.postgres.states import ServerSide
+from dsdb.protocol.postgres.states import STEADY, Phase, ServerSide
 from dsdb.protocol.postgres.transcoding import for_client, from_client
 from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.postgres.copying import CopyServer
 from dsdb.session.postgres.function_calls import FunctionCalls
-from dsdb.session.postgres.portals import (
-    PART_ROWS,
-    PORTALS_MAX,
-    OpenRows,
-    Portal,
-    decoded_parameters,
-    describe_rows,
-    fetch_statement,
-    row_form,
-    slow_parameters,
-    value_formats,
-)
+from dsdb.session.postgres.parameters import decoded_parameters, slow_parameters
+from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, describe_rows, fetch_statement, row_form
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import type_oid
@@ -90,7 +80,7 @@ from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
 from dsdb.sql.parse.transfer.copy_command import CopyCommand, split_copies
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
-from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
+from dsdb.sql.resources.worker_thread import BYTES_MAX, SYNCHRONOUS_CHARS_MAX, VALUES_MAX, run_in_thread
 from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.cursors import DuplicateCursorError, UndefinedCursorError
 from dsdb.sql.session.state.result import Parameter, Result
@@ -105,9 +95,9 @@ QUERY, _EXTENDED, _SYNC = 1, 2, 3
 _ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
 _TEXT_ERROR_CLASSES = ("0A", "22", "3F", "42")
 """Classes of the errors that planning a statement may raise."""
-_ENDS_GROUP = (Query, FunctionCall, Sync)
-_MAY_READ = (Query, Execute)
-"""They may run a COPY, which reads further messages, also Terminate."""
+_ENDS_GROUP = frozenset({Query, FunctionCall, Sync})
+_KEEPS_UNCHECKED = frozenset({Parse, Bind, Describe})
+"""They precede the Execute of the unnamed statement."""
 _HAS_COPY = re.compile(r"(?:\A|;)\s*copy\b", re.IGNORECASE)
 _REPORTED = (
     *("server_version", "server_encoding", "client_encoding", "application_name", "DateStyle", "IntervalStyle", "TimeZone"),
@@ -172,51 +162,49 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             await self._finish()
         if not self._inbox:
             await self._flush()
-        if not self._side.is_open:
-            return
-        session, inbox = self.session, self._inbox
-        while (message := inbox.popleft() if inbox else await self._read_message()) is not None:
+        session, inbox, side = self.session, self._inbox, self._side
+        while side.phase is not Phase.CLOSED and (message := inbox.popleft() if inbox else await self._read_message()) is not None:
+            kind: type = type(message)
             try:
-                is_handled = self._side.receive(message)
+                is_handled = kind in STEADY[side.phase] or side.receive(message)
             except ProtocolError as error:
                 self._fault = error
                 return
             if is_handled:
-                await self._handle(message)
+                try:
+                    if kind is not Sync or self._is_implicit:
+                        await self._handlers[kind](message)
+                except ClientGoneError:
+                    raise
+                except Exception as error:
+                    # The root of a statement: a bug ends the statement, not the session, and its details stay in the log.
+                    kind = await self._fail(message, error)
+                if session.running_id:
+                    session.end_statement()
+                    self.is_reading_input = False
+                if self._unchecked is not None and kind not in _KEEPS_UNCHECKED:
+                    self._unchecked = None
+                if kind in _ENDS_GROUP:
+                    await self._finish()
                 # A cancellation that came too late for the statement must not interrupt its answer.  The next round handles it.  A session
                 # that is to end first answers all up to Sync: clients take an error before ReadyForQuery for a failure of their statement,
                 # which may have committed.
-                if session.is_interrupted or (session.ending is not None and (not inbox or type(message) in _ENDS_GROUP)):
+                if session.is_interrupted or (session.ending is not None and (not inbox or kind in _ENDS_GROUP)):
                     self._stop_serving()
                     return
-            if (not is_handled or type(message) in _MAY_READ) and not self._side.is_open:
-                await self._flush()
-                return
-            if not inbox or self._outbox_bytes > self._limits.output_bytes:
+            # A COPY reads further messages, also Terminate.
+            if not inbox or self._outbox_bytes > self._limits.output_bytes or side.phase is Phase.CLOSED:
                 await self._flush()
 
-    async def _handle(self, message: ClientMessage) -> None:
-        kind = type(message)
-        is_group = kind in _ENDS_GROUP
-        try:
-            await self._handlers[kind](message)
-        except ClientGoneError:
-            raise
-        except Exception as error:
-            # The root of a statement: a bug ends the statement, not the session, and its details stay in the log.
-            shown = self.session.fail_statement(error)
-            if self._unchecked is not None:
-                await self._fail_parse(shown)
-            self.queue(error_response(shown))
-            is_group = is_group or (isinstance(message, TooLarge | NotUtf8) and message.instead_of in _ENDS_GROUP)
-            self._side.fail(is_extended=not is_group)
-        if self.session.running_id:
-            self.session.end_statement()
-            self.is_reading_input = False
-        if self._unchecked is not None and kind not in (Parse, Bind, Describe):
-            self._unchecked = None
-        if is_group:
-            await self._finish()
+    async def _fail(self, message: ClientMessage, error: Exception) -> type:
+        """Answer a message with an error.  Return the class of the message that the client has sent."""
+        shown = self.session.fail_statement(error)
+        if self._unchecked is not None:
+            await self._fail_parse(shown)
+        self.queue(error_response(shown))
+        kind = message.instead_of if isinstance(message, TooLarge | NotUtf8) else type(message)
+        self._side.fail(is_extended=kind not in _ENDS_GROUP)
+        return kind
 
     async def _refuse(self, message: TooLarge | NotUtf8) -> None:
         raise self._too_large(message) if isinstance(message, TooLarge) else CharacterError(message.reason)
@@ -246,7 +234,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if self._is_implicit:
             await self._end_implicit("ROLLBACK")
         if self._state.transaction is None and self._portals:
-            for name in list(self._portals) if self._state.cursors else ():
+            for name in list(self._portals) if self._state.cursors.by_name else ():
                 await self._close_portal(name)
             self._portals.clear()
         if self._state.settings is not self._told:
@@ -254,7 +242,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self._told = self._state.settings
         if self._listener.channels:
             await self._queue_due_notifications()
-        self.queue(READY[self._state.status])
+        transaction = self._state.transaction
+        self._outbox.append(READY[TransactionStatus.NONE if transaction is None else transaction.status])
 
     def _queue_notification(self, notification: Notification) -> None:
         self.queue(notification_response(notification.pid, notification.channel.name, notification.payload))
@@ -286,12 +275,17 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 found += await self.session.executor.prepare_in_thread(part)
         return found
 
-    async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], *, is_last: bool) -> Result:
-        """Run a statement, and send its notices.  is_last: no other statement of the same transaction follows.  Raises SqlError."""
+    async def run_statement(
+        self, statement: ParsedStatement, parameters: tuple[Parameter, ...], *, is_last: bool, portal: Portal | None = None
+    ) -> Result:
+        """Run a statement, perhaps that of a portal, and send its notices.  Raises SqlError.
+
+        is_last: no other statement of the same transaction follows.
+        """
         state = self._state
         tree = statement.tree
-        if type(tree) is FetchStatement and (portal := self._portals.get(tree.name)) is not None and portal.tag is None:
-            await self._open_portal(tree.name, portal)
+        if type(tree) is FetchStatement and (fetched := self._portals.get(tree.name)) is not None and fetched.tag is None:
+            await self._open_portal(tree.name, fetched)
         begin = Begin.NO
         if state.transaction is None and not is_last and type(tree) is not TransactionStatement:
             begin, self._is_implicit = Begin.IMPLICIT, True
@@ -307,7 +301,19 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self._is_implicit = False
         for notice in notices:
             self.queue(notice_response(notice))
-        return result
+        if portal is None:
+            return result
+        portal.has_rows = result.rows is not None or result.batches is not None
+        # The tag of a query that is read in steps counts the rows of the last step.
+        portal.tag = "" if result.batches is not None or (portal.has_rows and result.tag.startswith("SELECT")) else result.tag
+        described = portal.prepared.described
+        if (
+            portal.is_described
+            or described is None
+            or (described.columns if portal.has_rows else described.columns or ()) == result.columns
+        ):
+            return result
+        return await self._as_described(result, portal)
 
     async def commit_implicit(self, running_id: int) -> None:
         """Commit the implicit transaction, if there is one."""
@@ -331,34 +337,35 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         statements = await self._prepare(message.text)
         if not statements:
             await self.commit_implicit(QUERY)
-            self.queue(EMPTY_QUERY)
+            self._outbox.append(EMPTY_QUERY)
         for left, statement in zip(range(len(statements) - 1, -1, -1), statements):
             if isinstance(statement, CopyCommand):
                 tag = await self._copying.run(statement, is_last=not left)
             else:
                 result = await self.run_statement(statement, (), is_last=not left)
-                tag = await self._answer(result, (result.is_binary,), is_described=result.has_rows)
+                tag = await self._answer(result, (result.is_binary,))
             if left:
                 self.session.restart_timeout()
                 # They may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()
             elif self._is_implicit:
                 await self.commit_implicit(QUERY)
-            self.queue(command_complete(tag))
+            self._outbox.append(command_complete(tag))
 
-    async def _answer(self, result: Result, binary: tuple[bool, ...], *, is_described: bool) -> str:
-        """Send the rows of a result, and return its command tag.  is_described: first send its columns, or that it has none."""
-        rows = result.rows
+    async def _answer(self, result: Result, binary: tuple[bool, ...], portal: Portal | None = None) -> str:
+        """Send the rows of a result, and return its command tag.  Its columns come first, unless its portal was not described."""
+        rows, settings = result.rows, self._state.settings
         if rows is None and result.batches is None:
-            if is_described:
-                self.queue(NO_DATA)
+            if portal is not None and portal.is_described:
+                self._outbox.append(NO_DATA)
             return result.tag
-        form = row_form(result.columns, binary, self._state.settings.formats, self._state.settings.encoding)
-        if is_described:
-            self.queue(form.description)
+        description, _, encode = row_form(result.columns, binary, settings.formats, settings.encoding)
+        if portal is None or portal.is_described:
+            self._outbox.append(description)
+            self._outbox_bytes += len(description)
         if rows is None or len(rows) > PART_ROWS:
             return (await self._send_rows(result, binary)).tag
-        self.queue_rows(data_rows(rows, form.encoders))
+        self.queue_rows(encode(rows))
         return result.tag
 
     async def _send_rows(self, result: Result, binary: tuple[bool, ...]) -> OpenRows:
@@ -384,14 +391,15 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if len(found) > 1:
             raise SqlSyntaxError("cannot insert multiple commands into a prepared statement")
         prepared = Prepared(message.text, found[0] if found else None, message.types)
-        self._check_not_failed(prepared)
+        if (transaction := self._state.transaction) is not None and transaction.status is TransactionStatus.FAILED:
+            self._check_not_failed(prepared)
         if name or prepared.needs_catalog or (self._inbox and not isinstance(self._inbox[0], Bind | Describe)):
             await self._described(prepared)
         elif prepared.is_planned:
             # Running it finds the same errors, without planning it twice.
             self._unchecked = (prepared, self._outbox, len(self._outbox))
         self._statements.add(name, prepared)
-        self.queue(PARSE_COMPLETE)
+        self._outbox.append(PARSE_COMPLETE)
 
     def _check_not_failed(self, prepared: Prepared) -> None:
         """In a failed transaction, refuse all statements but those that may end it."""
@@ -413,35 +421,34 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if len(self._portals) >= PORTALS_MAX:
             raise ProgramLimitError(f"a session has at most {PORTALS_MAX} portals", hint="Close some.")
         prepared = self._statements.find(message.statement)
-        self._check_not_failed(prepared)
-        if prepared.described is None and (UNKNOWN, True) in zip(prepared.types, value_formats(message)):
+        if (transaction := self._state.transaction) is not None and transaction.status is TransactionStatus.FAILED:
+            self._check_not_failed(prepared)
+        if prepared.described is None and UNKNOWN in compress(prepared.types, cycle(message.formats)):
             # Only the type that the context decides tells how to read a binary value.
             await self._described(prepared)
-        if self._state.cursors:
+        if self._state.cursors.by_name:
             await self._close_portal(message.portal)
         self._portals.pop(message.portal, None)
         try:
-            is_slow = prepared.needs_catalog or are_heavy(message.values)
+            is_slow = prepared.needs_catalog or len(message.values) > VALUES_MAX or sum(map(length_hint, message.values)) > BYTES_MAX
             parameters = None if is_slow else decoded_parameters(message, prepared, self._state.settings)
         except ClockWordError:
             parameters = None
         if parameters is None:
             parameters = await slow_parameters(message, prepared, self.session, _EXTENDED)
-        self._portals[message.portal] = Portal(prepared=prepared, parameters=parameters, binary=message.result_formats)
-        self.queue(BIND_COMPLETE)
+        self._portals[message.portal] = Portal(prepared, parameters, message.result_formats)
+        self._outbox.append(BIND_COMPLETE)
 
-    def _portal(self, name: str) -> Portal:
-        portal = self._portals.get(name)
-        if portal is None and name in self._state.cursors:
-            cursor = self._state.cursors.find(name)
-            return Portal(prepared=Prepared(f"FETCH {name}", None), parameters=(), binary=(cursor.is_binary,), tag="", cursor=cursor)
-        if portal is None:
+    def _cursor_portal(self, name: str) -> Portal:
+        """Return a cursor of DECLARE as a portal.  Raises UndefinedCursorError."""
+        if name not in self._state.cursors:
             raise UndefinedCursorError(f'portal "{name}" does not exist')
-        return portal
+        cursor = self._state.cursors.find(name)
+        return Portal(Prepared(f"FETCH {name}", None), (), (cursor.is_binary,), tag="", cursor=cursor)
 
     async def _describe(self, message: Describe) -> None:
         if message.is_portal:
-            portal = self._portal(message.name)
+            portal = self._portals.get(message.name) or self._cursor_portal(message.name)
             following = self._inbox[0] if self._inbox else None
             if portal.cursor is not None:
                 self.queue(describe_rows(portal.cursor.columns, portal.binary))
@@ -462,10 +469,10 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self.queue(describe_rows(None if described is None else described.columns, binary))
 
     async def _execute(self, message: Execute) -> None:
-        portal = self._portal(message.portal)
+        portal = self._portals.get(message.portal) or self._cursor_portal(message.portal)
         prepared = portal.prepared
         if prepared.statement is None and portal.cursor is None:
-            self.queue(EMPTY_QUERY)
+            self._outbox.append(EMPTY_QUERY)
             return
         if self._has_run:
             # Statements of a pipeline may all run without waiting, so let other tasks run in between.
@@ -477,8 +484,10 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self.queue(command_complete(await self._copying.run(prepared.statement, is_last=is_last)))
             return
         if portal.tag is None and not message.rows_max:
-            result = await self._run_portal(portal, is_last=is_last)
-            self.queue(command_complete(await self._answer(result, portal.binary, is_described=portal.is_described)))
+            assert prepared.statement is not None, "a cursor has a tag"
+            result = await self.run_statement(prepared.statement, portal.parameters, is_last=is_last, portal=portal)
+            tag = await self._answer(result, portal.binary, portal)
+            self._outbox.append(command_complete(tag))
             return
         if portal.tag is None:
             await self._open_portal(message.portal, portal, message.rows_max)
@@ -502,31 +511,23 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         rows = await self._send_rows(Result("SELECT", columns=result.columns, batches=result.batches), portal.binary)
         self.queue(PORTAL_SUSPENDED if rows.sent == message.rows_max else command_complete(portal.tag or rows.tag))
 
-    async def _run_portal(self, portal: Portal, *, is_last: bool) -> Result:
-        """Run the statement of a portal, and check its columns if the client was told them before."""
+    async def _as_described(self, result: Result, portal: Portal) -> Result:
+        """Check the result of a portal against the columns that the client may have been told.  Raises FeatureNotSupportedError."""
         prepared = portal.prepared
-        assert isinstance(prepared.statement, ParsedStatement), prepared.text
-        result = await self.run_statement(prepared.statement, portal.parameters, is_last=is_last)
-        # The tag of a query that is read in steps counts the rows of the last step.
-        portal.has_rows = result.has_rows
-        is_counted_later = result.batches is not None or (portal.has_rows and result.tag.startswith("SELECT"))
-        portal.tag = "" if is_counted_later else result.tag
-        if portal.is_described or prepared.described is None:
-            return result
+        assert prepared.described is not None, prepared.text
         if prepared.described.columns is None and prepared.was_told:
             # Only running it tells the columns of BACKUP and the like, and a client cannot read rows that it was told not to expect.
             return Result(result.tag) if result.batches is None else result
-        if prepared.described.columns == result.columns:
-            return result
-        call = PreparedCall(statement=prepared.statement, parameters=portal.parameters, columns=prepared.described.columns)
+        call = PreparedCall(statement=prepared.described.statement, parameters=portal.parameters, columns=prepared.described.columns)
         return await check_columns(call, result)
 
     async def _open_portal(self, name: str, portal: Portal, rows_max: int = 0) -> None:
         """Run the statement of a portal whose rows are read in steps.  rows_max: of the first step."""
-        has_rows = isinstance(portal.prepared.statement, ParsedStatement) and portal.prepared.statement.row_tree is not None
-        self._state.portal_rows_max = rows_max if has_rows else 0
+        statement = portal.prepared.statement
+        assert isinstance(statement, ParsedStatement), portal.prepared.text
+        self._state.portal_rows_max = 0 if statement.row_tree is None else rows_max
         try:
-            result = await self._run_portal(portal, is_last=False)
+            result = await self.run_statement(statement, portal.parameters, is_last=False, portal=portal)
         finally:
             self._state.portal_rows_max = 0
         if portal.is_described:
@@ -545,7 +546,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             await self._close_portal(message.name)
         else:
             self._statements.remove(message.name)
-        self.queue(CLOSE_COMPLETE)
+        self._outbox.append(CLOSE_COMPLETE)
 
     # Reading and sending.
 
@@ -555,11 +556,6 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             data = for_client(data, encoding)
         self._outbox.append(data)
         self._outbox_bytes += len(data)
-
-    def queue_rows(self, data: bytes) -> None:
-        """Queue encoded rows.  Raises OutOfMemoryError."""
-        self._add_answer(len(data))
-        self.queue(data)
 
     async def send(self) -> None:
         """Send the queued messages while a statement runs.
@@ -592,18 +588,14 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 break
         raise SqlConnectionError("the client disconnected before the end of its rows")
 
-    @property
-    def _announced_bytes(self) -> int:
-        return self._reader.announced_bytes
-
     def _take(self, data: bytes) -> None:
         # Dropped bytes take no memory.
         self._inbox_bytes += max(len(data) - self._reader.bytes_to_drop, 0)
         self._has_run = False
-        messages = self._reader.receive(data)
+        messages, self._announced_bytes = self._reader.receive(data), self._reader.announced_bytes
         if (encoding := self._state.settings.encoding) is not None:
             messages = [from_client(kind, fields, encoding) for kind, fields in messages]
-        self._inbox += list(starmap(decode_message, joined_rows(messages) if self.is_reading_input else messages))
+        self._inbox += decode_messages(joined_rows(messages) if self.is_reading_input else messages)
 
 
 def reported_settings(settings: Settings, told: Settings | None = None) -> bytes:

@@ -8,7 +8,8 @@ from functools import partial
 from typing import Any, Protocol
 
 from dsdb.protocol.postgres.messages import FunctionCall, function_result
-from dsdb.session.postgres.portals import OpenRows, decoded_parameters
+from dsdb.session.postgres.parameters import decoded_parameters
+from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProtocolViolationError, UndefinedFunctionError

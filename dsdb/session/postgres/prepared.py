@@ -5,9 +5,12 @@ even one that fails, or the next Query.
 """
 
 from collections.abc import Sequence
+from functools import lru_cache
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from dsdb.protocol.postgres.messages import CACHED_MAX
 from dsdb.protocol.postgres.values import NAME_TYPE_IDS, sql_type
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.code.named_types import id_of_type
@@ -15,9 +18,35 @@ from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
+from dsdb.sql.resources.worker_thread import VALUES_MAX
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.prepared import PREPARED_MAX
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+
+
+class ParameterForm(NamedTuple):
+    """How a parameter is read (`parameters`).  Most values are integers or ASCII texts, which need no decoder.
+
+    digits: of the longest integer as text; size: of a binary integer, else -1; is_text: ASCII stands for itself.
+    """
+
+    type: SqlType
+    is_binary: bool
+    digits: int
+    size: int
+    is_text: bool
+
+
+Forms: TypeAlias = dict[tuple[bool, ...], list[ParameterForm]]
+
+
+def _declared(type_ids: tuple[int, ...], count: int) -> tuple[tuple[SqlType, ...], bool, Forms]:
+    needs_catalog = not NAME_TYPE_IDS.isdisjoint(type_ids) or max(type_ids, default=0) >= FIRST_OID
+    return tuple(map(sql_type, type_ids)) + (UNKNOWN,) * (count - len(type_ids)), needs_catalog, {}
+
+
+_known_declared = lru_cache(CACHED_MAX)(_declared)
+"""Many clients parse their statement again for each run."""
 
 
 class Prepared:
@@ -27,17 +56,22 @@ class Prepared:
     """
 
     def __init__(self, text: str, statement: ParsedStatement | CopyCommand | None, type_ids: tuple[int, ...] = ()) -> None:
-        if isinstance(statement, ParsedStatement) and statement.row_tree is not None and len(type_ids) > statement.parameters:
+        if isinstance(statement, ParsedStatement) and len(type_ids) > statement.parameters and statement.row_tree is not None:
             statement = msgspec.structs.replace(statement, parameters=len(type_ids))
         self.text = text
         self.statement = statement
         self.type_ids = type_ids
-        self.needs_catalog = not NAME_TYPE_IDS.isdisjoint(type_ids) or max(type_ids, default=0) >= FIRST_OID
-        """Whether a declared type may be a user's, or names objects."""
         self.parameters = statement.parameters if isinstance(statement, ParsedStatement) else len(type_ids)
         """Their number."""
-        self.types = tuple(map(sql_type, type_ids)) + (UNKNOWN,) * (self.parameters - len(type_ids))
+        types, needs_catalog, forms = (_known_declared if self.parameters + len(type_ids) <= VALUES_MAX else _declared)(
+            type_ids, self.parameters
+        )
+        self.types = types
         """The declared type of each parameter; UNKNOWN if it has none, or one that dsdb lacks."""
+        self.needs_catalog = needs_catalog
+        """Whether a declared type may be a user's, or names objects."""
+        self.forms = forms
+        """Those of its types, by the formats of a Bind.  Statements with the same types share them."""
         self.described: PreparedStatement | None = None
         self.was_told = False
         """Whether the client has got the description."""
@@ -45,7 +79,7 @@ class Prepared:
     def declare(self, found: Sequence[SqlType]) -> None:
         """Take the users' types that the catalogue has for `type_ids`."""
         own = [sql_type(oid) if type_.is_unknown else type_ for oid, type_ in zip(self.type_ids, found)]
-        self.types = (*own, *self.types[len(own) :])
+        self.types, self.forms = (*own, *self.types[len(own) :]), {}
 
     @property
     def is_planned(self) -> bool:
@@ -87,15 +121,16 @@ class PreparedStatements:
 
     def find(self, name: str) -> Prepared:
         """Return a statement.  Raises UndefinedPreparedStatementError."""
-        if name:
-            self._forget_deallocated(name)
         prepared = self._statements.get(name)
+        if name and prepared is not None and prepared.described is not self._state.prepared.get(name):
+            self._forget_deallocated(name)
+            prepared = self._statements.get(name)
         if prepared is None and name in self._state.prepared:
             described = self._state.prepared[name]
             prepared = self._statements[name] = Prepared(described.statement.text, described.statement)
             if any(id_of_type(type_) for type_ in described.types):
                 prepared.type_ids, prepared.needs_catalog = tuple(map(type_oid, described.types)), True
-            prepared.types, prepared.described = described.types, described
+            prepared.types, prepared.described, prepared.forms = described.types, described, {}
         if prepared is None:
             raise UndefinedPreparedStatementError(
                 f'prepared statement "{name}" does not exist' if name else "unnamed prepared statement does not exist"

@@ -68,7 +68,7 @@ class ReplicationConnection(PostgresConnection):
             raise CannotConnectNowError(f"the replication slots cannot be reached now: {error}") from error
         finally:
             await self._state.locks.settle()
-        self.queue(command_complete(await self._answer(result, (False,), is_described=result.has_rows)))
+        self.queue(command_complete(await self._answer(result, (False,))))
         return None
 
     async def _run(self, command: ReplicationCommand, catalog: Catalog) -> Result:

@@ -11,7 +11,9 @@ from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.sql_type import (
     BIGINT,
+    INT,
     OBJECT_NAMES,
+    SMALLINT,
     Cast,
     CastContext,
     Conversion,
@@ -32,6 +34,9 @@ DIGITS = "[0-9]+(?:_[0-9]+)*"
 PREFIXED_INTEGER = re.compile(r"[+-]?0(?:x_?[0-9a-f]+(?:_[0-9a-f]+)*|o_?[0-7]+(?:_[0-7]+)*|b_?[01]+(?:_[01]+)*)", re.IGNORECASE | re.ASCII)
 """An integer in base 16, 8 or 2."""
 _INTEGER = re.compile(f"[+-]?{DIGITS}")
+
+SAFE_DIGITS = {SMALLINT: 4, INT: 9, BIGINT: 18}
+"""Any number of so many digits fits the type."""
 
 
 class _Integer(TypeDefinition):
