@@ -148,6 +148,8 @@ class NodeLease:
         """The lease row as last written."""
         self._renewed_at = -math.inf
         """When the last successful renewal began, on this node's clock."""
+        self._now: Callable[[], float] = trio.current_time
+        """That clock.  The first renewal replaces it by the event loop's own function, because each statement in a block reads it."""
         self._renewing = trio.Lock()
         self._renewals = 0
         """Number of renewals begun."""
@@ -216,7 +218,7 @@ class NodeLease:
     @property
     def is_old(self) -> bool:
         """Whether the lease may expire soon, after a quiet time."""
-        return trio.current_time() - self._renewed_at > self._duration_s / 2
+        return self._now() - self._renewed_at > self._duration_s / 2
 
     async def renew_if_old(self) -> None:
         """Renew the lease if it `is_old`.  Raises what `renew` raises."""
@@ -276,7 +278,8 @@ class NodeLease:
         self._has_renewed = True
 
     async def _renew(self, spent_s: float) -> None:
-        began = trio.current_time()
+        self._now = trio.lowlevel.current_clock().current_time
+        began = self._now()
         txn = self._begin(spent_s=spent_s)
         now = await txn.read_timestamp()
         # Reading the version makes this transaction conflict with a change of the catalogue: one of them commits first.

@@ -208,4 +208,7 @@ class Counters:
                 old.table_id, database_id, analyzed_us=old.analyzed_us, base=old.base, changed=old.changed, added=old.added
             )
         if table_id is None:
-            self._databases[database_id] = DatabaseCounts(database_id, self._now())
+            # In place, because the epochs of sessions refer to it.
+            counts, zero = self.of_database(database_id), DatabaseCounts(database_id, self._now())
+            for name in zero.__struct_fields__:
+                setattr(counts, name, getattr(zero, name))

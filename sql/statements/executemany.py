@@ -25,7 +25,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Result
-from dsdb.sql.statements.plan_cache import CachedPlan
+from dsdb.sql.statements.plan_cache import CachedPlan, converted
 from dsdb.storage.datum import Datum
 
 SECONDS_MAX = 0.25
@@ -75,12 +75,12 @@ class ExecuteMany:
             return []
         part = [] if self._runs else [self._first]
         given = self._execution.session.next_runs[max(self._runs - 1, 0) : self._runs - 1 + PART_RUNS_MAX]
-        last, converters = self._statement_values, self._cached.converters
-        if not self._cached.converts:
+        last, conversions = self._statement_values, self._cached.converts
+        if not conversions:
             return part + [values + last for values in given]
         with suppress(SqlError):
             for values in given:
-                part.append((*[value if f is None or value is None else f(value) for value, f in zip(values, converters)], *last))
+                part.append((*converted(values, conversions), *last))
         return part
 
     def _must_end(self) -> bool:

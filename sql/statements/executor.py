@@ -134,10 +134,12 @@ class StatementExecutor:
                 except BaseException as error:
                     fail_block(session, transaction, error)
                     raise
+            elif type(statement.tree) is TransactionStatement:
+                result = await self._transactions.control(session, statement.tree, begin)
             elif not is_of_rows or begin or session.next_runs or session.read_only or session.temporary.empties_at_commit:
                 result = await self._run(session, statement, parameters, begin)
             else:
-                result = await self._attempts(session, statement, parameters)
+                result = await self._attempts(session, statement, parameters, is_weak=True)
             return result
         except _FULL_DISK_ERRORS as error:
             self._name_full_disks(error)
@@ -178,7 +180,7 @@ class StatementExecutor:
         if call is not None:
             session.next_runs = ()
             return await check_columns(call, await self.run(session, call.statement, call.parameters, begin=begin, is_counted=False))
-        if session.transaction is not None or begin or type(statement.tree) is TransactionStatement:
+        if session.transaction is not None or begin:
             result = await self._transactions.run(session, statement, parameters, begin)
             if result is not None:
                 return result
@@ -200,10 +202,12 @@ class StatementExecutor:
             session.commits_runs_together = False
         if session.read_only:
             check_read_only(statement, session)
-        return await self._attempts(session, statement, parameters)
+        return await self._attempts(session, statement, parameters, is_weak=not is_always_serializable(statement))
 
-    async def _attempts(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
-        """Run a statement in transactions of its own until one succeeds."""
+    async def _attempts(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], *, is_weak: bool
+    ) -> Result:
+        """Run a statement in transactions of its own until one succeeds.  is_weak: the session's isolation level applies."""
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
         start_ts: Timestamp | None = None
         calls, settings, sequences = CallRecord(), session.settings, (session.sequence_values.copy(), session.last_sequence)
@@ -212,10 +216,11 @@ class StatementExecutor:
             began = services.clock()
             # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
             txn = services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
-            if session.settings.is_postgres_mode and past is None and not is_always_serializable(statement):
-                txn.isolation = session.settings.isolation
+            if is_weak and settings.is_postgres_mode and past is None:
+                txn.isolation = settings.isolation
             try:
-                catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
+                catalog = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
+                catalog = session.temporary.shown_in(catalog) if session.temporary.number else catalog
                 session.transaction_id = None
                 session.statement_txn, execution = (
                     txn,

@@ -88,7 +88,7 @@ from dsdb.sql.statements.describe import describe_statement
 from dsdb.sql.statements.discard import DiscardPlan
 from dsdb.sql.statements.explain import ExplainPlan
 from dsdb.sql.statements.nested.computed import compile_call
-from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converters
+from dsdb.sql.statements.plan_cache import CachedPlan, parameter_conversions
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
 from dsdb.sql.statements.scripts import parse_script
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
@@ -244,7 +244,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         plan = _plan_statement(bound, binder, session)
     if statement.literals is not None and not isinstance(plan, QueryPlan):
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
-    converters = parameter_converters(types, binder)
+    conversions = parameter_conversions(types, binder)
     modes = table_modes(bound, recording.named_tables, names_of(catalog, session))
     plan = with_partition_changes(plan, bound, [table for table, mode in modes if mode > LockMode.ROW_EXCLUSIVE], binder)
     # Schema changes are not cached, and look up most of their names only when they run.
@@ -260,9 +260,8 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         tables={table.table_id for table in tables},
         locks=locks,
         changed=() if catalog_change(statement) is None else [lock for lock in locks if lock.mode > LockMode.ROW_EXCLUSIVE],
-        converters=converters,
         zone=session.settings.formats.zone,
-        converts=any(convert is not None for convert in converters),
+        converts=conversions,
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
         may_be_heavy=len(types) > VALUES_MAX or not all(type_.kind in _SMALL_KINDS for type_ in types),

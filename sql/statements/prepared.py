@@ -35,11 +35,10 @@ from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.plan_cache import parameter_converters
+from dsdb.sql.statements.plan_cache import converted, parameter_conversions
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.times.clock import read_by_clock
-from dsdb.storage.datum import Datum
 
 PREPARED_MAX = 10_000
 """Prepared statements of one session."""
@@ -168,10 +167,8 @@ async def _arguments(
             services.catalogs.release(held)
     began = services.now()
     now = began if transaction is None else transaction.now
-    values: list[Datum] = [
-        given.value if convert is None or given.value is None else read_by_clock(now, session.settings.formats.zone, convert, given.value)
-        for given, convert in zip(parameters, parameter_converters(types, binder))
-    ]
+    given = [parameter.value for parameter in parameters]
+    values = read_by_clock(now, session.settings.formats.zone, converted, given, parameter_conversions(types, binder))
     values += (began, now, session.caller.number)
     # Arguments such as 't'::regclass read the catalogue.
     reader, session.caller.reader = (

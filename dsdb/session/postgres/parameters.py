@@ -19,13 +19,13 @@ from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.statements.describe import needs_conversion, sent_type
 from dsdb.sql.types.builtin.integers import SAFE_DIGITS
-from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, TEXT, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
+from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, UNKNOWN, SqlType
 from dsdb.sql.types.times.clock import read_by_clock
 
 FORMS_MAX = 16
 """Combinations of text and binary values that are kept for one list of types."""
 _INTEGER_BYTES = {SMALLINT: 2, INT: 4, BIGINT: 8}
-_TEXTS = (TEXT, SqlType(TypeName.VARCHAR))
 
 
 def value_formats(message: Bind) -> tuple[bool, ...]:
@@ -75,8 +75,8 @@ def _forms(message: Bind, prepared: Prepared) -> list[ParameterForm]:
 
 def _form(type_: SqlType, is_binary: bool) -> ParameterForm:
     if is_binary:
-        return ParameterForm(type_, True, 0, _INTEGER_BYTES.get(type_, -1), type_ in _TEXTS)
-    return ParameterForm(type_, False, SAFE_DIGITS.get(type_, 0), -1, type_ in _TEXTS or type_ == UNKNOWN)
+        return ParameterForm(type_, True, 0, _INTEGER_BYTES.get(type_, -1), type_ in PLAIN_TEXTS)
+    return ParameterForm(type_, False, SAFE_DIGITS.get(type_, 0), -1, type_ in PLAIN_TEXTS or type_ == UNKNOWN)
 
 
 def _parameter(data: bytes | None, at: int, is_binary: bool, prepared: Prepared, settings: Settings, arrays: list[Holding]) -> Parameter:

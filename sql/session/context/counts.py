@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.published_cuts import note_write
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.counters import PRIMARY, IndexCounts, TableCounts
+from dsdb.sql.ports.counters import PRIMARY, DatabaseCounts, IndexCounts, TableCounts
 from dsdb.sql.ports.transactions import DeadlockError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
@@ -109,24 +109,26 @@ def report_committed(session: SessionState, services: Services) -> None:
         counts.added += added
 
 
+def database_counts(session: SessionState, services: Services) -> DatabaseCounts | None:
+    """Return the counts of a session's database, None if that does not exist.  Forget those of dropped objects if they are many."""
+    counters, catalog = services.cluster.counters, services.catalogs.newest
+    if catalog is None or (database := catalog.database(session.database)) is None:
+        return None
+    if counters.is_crowded:
+        counters.forget_dropped(catalog.table_by_id, lambda number: catalog.descriptor("database", number))
+    return counters.of_database(database.database_id)
+
+
 def count_transaction(session: SessionState, services: Services, *, is_committed: bool) -> None:
     """Count the end of a client's transaction, or of its statement outside one."""
     session.ended_transactions += 1
-    counters, database_id = services.cluster.counters, session.epoch.database_id
-    # A new version of the catalogue ends the epoch, and may have dropped tables.
-    if (database_id is None or session.temporary.number) and (catalog := services.catalogs.newest) is not None:
-        database_id = None if (database := catalog.database(session.database)) is None else database.database_id
-        if counters.is_crowded:
-            counters.forget_dropped(catalog.table_by_id, lambda number: catalog.descriptor("database", number))
-    if database_id is not None:
-        counts = counters.of_database(database_id)
+    if (counts := session.epoch.counts or database_counts(session, services)) is not None:
         counts.commits += is_committed
         counts.rollbacks += not is_committed
 
 
 def count_error(session: SessionState, services: Services, error: SqlError) -> None:
     """Count the error of a statement if it is due to a deadlock, whichever SQLSTATE the session's mode gives that."""
-    catalog = services.catalogs.newest
     is_deadlock = error.sqlstate == _DEADLOCK or isinstance(error.__cause__, DeadlockError)
-    if is_deadlock and catalog is not None and (database := catalog.database(session.database)) is not None:
-        services.cluster.counters.of_database(database.database_id).deadlocks += 1
+    if is_deadlock and (counts := database_counts(session, services)) is not None:
+        counts.deadlocks += 1

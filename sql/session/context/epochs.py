@@ -2,6 +2,7 @@
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.session.context.counts import database_counts
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.epoch import Epoch
 from dsdb.sql.session.state.roles import follow_roles
@@ -11,10 +12,10 @@ from dsdb.sql.session.state.session_state import SessionState
 def begin_epoch(session: SessionState, statement: ParsedStatement, catalog: Catalog, services: Services) -> Epoch:
     """Give a session the epoch for the catalogue of its statement, and return it.  Raises InvalidAuthorizationError."""
     context = plan_context(session, statement, catalog)
-    settings, database = session.settings, catalog.database(session.database)
+    settings = session.settings
     stamp = f"{services.epochs.number} {catalog.version} {settings['executor']} {settings['enable_indexscan']} {context}"
     is_guarded = bool(catalog.fences or services.watches.by_table)
-    epoch = Epoch(catalog, stamp, context, is_guarded, None if database is None else database.database_id)
+    epoch = Epoch(catalog, stamp, context, is_guarded, database_counts(session, services))
     services.epochs.current.add(epoch)
     if settings.roles_version != catalog.version:
         # Its role was dropped.  This statement may choose another one, but the next must be checked again.

@@ -15,6 +15,7 @@ from weakref import WeakSet
 import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.ports.counters import DatabaseCounts
 
 
 class Epoch(msgspec.Struct, eq=False, weakref=True):
@@ -28,8 +29,8 @@ class Epoch(msgspec.Struct, eq=False, weakref=True):
     """The session's part of the keys in the plan cache."""
     is_guarded: bool = False
     """Whether some tables have fences or watches, so that statements may have to wait for them."""
-    database_id: int | None = None
-    """Of the session's database, if that exists."""
+    counts: DatabaseCounts | None = None
+    """Those of the session's database at this node.  None once it has ended."""
 
 
 NO_EPOCH = Epoch()
@@ -47,5 +48,5 @@ class NodeEpochs:
         """End all epochs, after a change that concerns the whole node."""
         self.number += 1
         for epoch in self.current:
-            epoch.catalog = epoch.stamp = epoch.database_id = None
+            epoch.catalog = epoch.stamp = epoch.counts = None
         self.current.clear()

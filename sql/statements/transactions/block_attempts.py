@@ -87,7 +87,8 @@ class BlockAttempts:
         try:
             while result is None:
                 if has_snapshot and (runs or not is_first):
-                    catalog = session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+                    catalog = catalogs.acquire_nowait() or await catalogs.acquire()
+                    catalog = session.temporary.shown_in(catalog) if session.temporary.number else catalog
                 runs += 1
                 try:
                     if has_snapshot:

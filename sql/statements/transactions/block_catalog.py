@@ -37,7 +37,8 @@ async def keep_catalog(execution: Execution) -> None:
             await execution.check_lease()
         if (attempt.held.fences or attempt.left) and transaction.read_only and not transaction.is_historical:
             await _check_is_newest(execution)
-        transaction.use_catalog(attempt.held)
+        if transaction.catalog is not attempt.held:
+            transaction.use_catalog(attempt.held)
     if attempt.left:
         follow_moves(transaction, execution)
 

@@ -18,12 +18,13 @@ Not here: CREATE and DROP DATABASE, and splits of ranges, which cannot be part o
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 import trio
 
 from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_always_serializable, is_refused_in_block
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.draft import CatalogDraft, OutdatedTableError, check_used
+from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
     ActiveTransactionError,
@@ -87,26 +88,17 @@ class SessionTransactions:
         self._replayer = Replayer(services, self._block_attempts)
 
     async def run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result | None:
-        """Run a statement that controls, begins, or belongs to the session's transaction; None if it must run in one of its own.
+        """Run a statement that begins, or belongs to, the session's transaction; None if it must run in one of its own.
 
         Raises SqlErrors.  After an error or a cancellation, a transaction that is still open has failed.
         """
         transaction = session.transaction
+        if transaction is None:
+            # Some schema changes commit by themselves, and a statement AS OF SYSTEM TIME is a transaction of its own.
+            if begin is Begin.IMPLICIT and (statement.as_of is not None or commits_itself(statement)):
+                return None
+            transaction = self.begin(session, is_implicit=begin is Begin.IMPLICIT)
         try:
-            if isinstance(statement.tree, TransactionStatement):
-                result = await self._control(session, statement.tree, begin)
-                if statement.tree.is_chained:
-                    self._chain(session, statement.tree, transaction)
-                if session.transaction is not None:
-                    await session.transaction.txn.wait_unlocked()
-                return result
-            if session.transaction is None:
-                # Some schema changes commit by themselves, and a statement AS OF SYSTEM TIME is a transaction of its own.
-                if begin is Begin.IMPLICIT and (statement.as_of is not None or commits_itself(statement)):
-                    return None
-                self.begin(session, is_implicit=begin is Begin.IMPLICIT)
-            transaction = session.transaction
-            assert transaction is not None
             if (change := catalog_change(statement)) and is_refused_in_block(change) and transaction.status is TransactionStatus.ACTIVE:
                 if transaction.read_only:
                     check_read_only(statement, session)
@@ -115,7 +107,7 @@ class SessionTransactions:
                 return None
             return await self.run_within(session, statement, parameters)
         except BaseException as error:
-            fail_block(session, transaction or session.transaction, error)
+            fail_block(session, transaction, error)
             raise
 
     async def run_alone(
@@ -260,7 +252,21 @@ class SessionTransactions:
 
     # Statements that control it.
 
-    async def _control(self, session: SessionState, statement: TransactionStatement, begin: Begin) -> Result | None:
+    async def control(self, session: SessionState, statement: TransactionStatement, begin: Begin) -> Result:
+        """Run BEGIN, COMMIT, or another statement about the transaction.  Raises as `run` does."""
+        transaction = session.transaction
+        try:
+            result = await self._control(session, statement, begin)
+            if statement.is_chained:
+                self._chain(session, statement, transaction)
+            if transaction is not None and session.transaction is not None:
+                await session.transaction.txn.wait_unlocked()
+            return result
+        except BaseException as error:
+            fail_block(session, transaction or session.transaction, error)
+            raise
+
+    async def _control(self, session: SessionState, statement: TransactionStatement, begin: Begin) -> Result:
         transaction = session.transaction
         if transaction is not None and transaction.status is TransactionStatus.FAILED:
             if statement.verb not in (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO):
@@ -364,16 +370,17 @@ class SessionTransactions:
 
     async def commit(self, session: SessionState) -> None:
         """Commit the open transaction.  Raises SqlErrors."""
-        is_committed = False
+        transaction, is_committed = session.transaction, False
+        assert transaction is not None
         try:
-            if session.transaction is not None and session.transaction.deferred:
-                await self._run_deferred(session, session.transaction)
-            if session.cursors:
+            if transaction.deferred:
+                await self._run_deferred(session, transaction)
+            if session.cursors.by_name:
                 await self._persist_cursors(session)
-            if session.transaction is None or session.transaction.txn.channel_commands is None:
-                await self._commit_transaction(session)
+            if transaction.txn.channel_commands is None:
+                await self._commit_transaction(session, transaction)
             else:
-                await self._commit_with_channels(session, session.transaction)
+                await self._commit_with_channels(session, transaction)
             is_committed = True
         finally:
             await session.cursors.end_transaction(is_committed=is_committed)
@@ -395,7 +402,7 @@ class SessionTransactions:
     async def _commit_with_channels(self, session: SessionState, transaction: OpenTransaction) -> None:
         try:
             async with changing_channels(session, self._services, transaction.txn):
-                await self._commit_transaction(session)
+                await self._commit_transaction(session, transaction)
         except SqlError:
             await self.end(session)
             raise
@@ -407,49 +414,48 @@ class SessionTransactions:
             await self.end(session)
             raise
 
-    async def _commit_transaction(self, session: SessionState) -> None:
-        transaction = session.transaction
-        assert transaction is not None
-        while not await self._try_commit(session, transaction):
-            pass
+    async def _commit_transaction(self, session: SessionState, transaction: OpenTransaction) -> None:
+        """Commit the transaction's attempt; after a conflict, the one that a replay has made."""
+        while True:
+            if not transaction.is_checked and transaction.deferred:
+                # Only a replay has deferred something.
+                await self._run_deferred(session, transaction)
+            if transaction.txn.relies_on_locks and not await self._confirm_locks(session, transaction):
+                continue
+            own = (
+                TemporaryCommit(session, transaction, self._services) if transaction.draft is not None or session.temporary.number else None
+            )
+            draft = None if own is None else own.prepare()
+            if not transaction.has_written and draft is None:
+                # A read-only transaction needs no commit: all that it read was there at its read timestamp.
+                if transaction.txn.channel_commands is not None:
+                    await notify_alone(session, self._services, transaction.txn)
+                session.transaction = None
+                return await transaction.txn.rollback()
+            began = self._services.clock()
+            try:
+                if draft is not None:
+                    committed = partial(self._note_commit, session, transaction, own)
+                    return await commit_with_draft(session, transaction, draft, self._services, committed)
+                ts = await self._commit_writes(session, transaction)
+            except (SqlError, PortError) as error:
+                if session.transaction is None:
+                    raise  # it was committed
+                await self._replay_or_end(session, transaction, error, began)
+                continue
+            except BaseException:
+                await self.end(session)
+                raise
+            self._services.commits.add((ts, session.login_user, session.pid, transaction.writers))
+            return self._note_commit(session, transaction, own)
 
-    async def _try_commit(self, session: SessionState, transaction: OpenTransaction) -> bool:
-        """Commit the transaction's attempt.  Return False if it had a conflict, and a replay has made the next one."""
-        if transaction.deferred and not transaction.is_checked:
-            # Only a replay has deferred something.
-            await self._run_deferred(session, transaction)
-        if transaction.txn.relies_on_locks and not await self._confirm_locks(session, transaction):
-            return False
-        own = TemporaryCommit(session, transaction, self._services)
-        draft = own.prepare()
-        if not transaction.has_written and draft is None:
-            # A read-only transaction needs no commit: all that it read was there at its read timestamp.
-            if transaction.txn.channel_commands is not None:
-                await notify_alone(session, self._services, transaction.txn)
-            session.transaction = None
-            await transaction.txn.rollback()
-            return True
-        began = self._services.clock()
-        try:
-            if draft is not None:
-                await self._commit_draft(session, transaction, draft, own)
-                return True
-            ts = await self._commit_writes(session, transaction)
-        except (SqlError, PortError) as error:
-            if session.transaction is None:
-                raise  # it was committed
-            await self._replay_or_end(session, transaction, error, began)
-            return False
-        except BaseException:
-            await self.end(session)
-            raise
+    def _note_commit(self, session: SessionState, transaction: OpenTransaction, temporary: TemporaryCommit | None) -> None:
         session.transaction = None
-        self._services.commits.add((ts, session.login_user, session.pid, transaction.writers))
-        own.finish()
+        if temporary is not None:
+            temporary.finish()
         transaction.end_imports(ImportEnd.SUCCEEDED)
         report_committed(session, self._services)
         session.note_commit()
-        return True
 
     async def _confirm_locks(self, session: SessionState, transaction: OpenTransaction) -> bool:
         """Return False if a query has lost its locks, and a replay has taken them again."""
@@ -492,8 +498,8 @@ class SessionTransactions:
         if transaction.txn.has_flushed:
             # Its commit may take long, and must end within the lease.
             await catalogs.renew()
-        else:
-            await catalogs.renew_if_old()
+        elif catalogs.is_old:
+            await catalogs.renew()
         base = transaction.catalog
         assert base is not None, "it has written"
         fenced: int | None = None
@@ -517,20 +523,6 @@ class SessionTransactions:
             if fenced is None:
                 await transaction.txn.lock_writes(session.lock_timeout_ms / 1000 or None)
                 await transaction.txn.confirm_locks()
-
-    async def _commit_draft(
-        self, session: SessionState, transaction: OpenTransaction, draft: CatalogDraft, temporary: TemporaryCommit
-    ) -> None:
-        services = self._services
-
-        def committed() -> None:
-            session.transaction = None
-            temporary.finish()
-            transaction.end_imports(ImportEnd.SUCCEEDED)
-            report_committed(session, services)
-            session.note_commit()
-
-        await commit_with_draft(session, transaction, draft, services, committed)
 
 
 def fail_block(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:

@@ -19,6 +19,9 @@ LENGTH_MAX = 10_485_760
 _TEXT_BYTES_MAX = 1 << 30
 _CHARACTER_BYTES_MAX = 4
 
+PLAIN_TEXTS = (SqlType(TypeName.TEXT), SqlType(TypeName.VARCHAR))
+"""Any text without a NUL is a value of these types."""
+
 
 class _Literal(TypeDefinition):
     """Any text without NUL: a quoted literal whose type is not determined yet, or the name of a cursor."""
