@@ -1,7 +1,7 @@
 """The input of a commit: the writes and reads of one attempt, fixed when the client asks for the commit; and the refresh of its reads."""
 
 from bisect import bisect_right
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
 import msgspec
@@ -10,7 +10,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.requests import ReadReply, ReadRequest, RefreshRequest, Write
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.range_reads import READ_KEYS_MAX
@@ -80,6 +80,16 @@ async def refresh_from_lows(sender: Sender, attempt: AttemptId, checks: Sequence
     await sender.send_by_range(spans, sender.router.group_spans_by_range, make, items_max=REFRESH_SPANS_MAX, is_reading=True)
 
 
+async def refresh_keys(sender: Sender, attempt: AttemptId, lows: Mapping[bytes, Timestamp], high: Timestamp) -> None:
+    """Do the same for single keys."""
+
+    def make(desc: RangeDescriptor, group: tuple[bytes, ...]) -> RefreshRequest:
+        own = tuple(map(lows.__getitem__, group))
+        return RefreshRequest(desc.range_id, attempt, tuple(map(point_span, group)), min(own), high, own)
+
+    await sender.send_by_range(sorted(lows), sender.router.group_keys_by_range, make, items_max=REFRESH_SPANS_MAX, is_reading=True)
+
+
 async def refresh_present(sender: Sender, attempt: AttemptId, keys: Sequence[bytes], high: Timestamp) -> None:
     """Read keys (ascending) at `high`, and raise KvError Conflict if one has no row (rule 38)."""
     while keys:
@@ -101,6 +111,9 @@ async def refresh_present(sender: Sender, attempt: AttemptId, keys: Sequence[byt
 
 async def all_hold(sender: Sender, refreshes: Sequence[Callable[[], Awaitable[object]]]) -> None:
     """Run refreshes in one round.  Raises KvError after all have ended: a Conflict if there is one."""
+    if len(refreshes) == 1:
+        await refreshes[0]()
+        return
     failed = [result for result in await sender.round(refreshes) if isinstance(result, KvError)]
     if failed:
         raise next((error for error in failed if isinstance(error.detail, Conflict)), failed[0])

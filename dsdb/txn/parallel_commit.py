@@ -9,6 +9,7 @@
 
 Invariants:
 - All reads are refreshed up to c before the record is staged at c (rule 12).  The record is never staged lower (rule 14).
+- A key that must be absent is either read before, or gets its intent from a prewrite that checks it.  A stage checks nothing.
 - The client gets the outcome in the record, or hears that the outcome is unknown.
 
 Not here: clean-up after the answer (`after_commit`).
@@ -16,6 +17,7 @@ Not here: clean-up after the answer (`after_commit`).
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
+from itertools import filterfalse
 from typing import NamedTuple
 
 import msgspec
@@ -107,6 +109,8 @@ class ParallelCommit:
         self._meta = TxnMeta(plan.attempt, plan.writes[0].key, MIN_TIMESTAMP, plan.start_ts or MIN_TIMESTAMP)
         self._missing = set(self._keys)
         """Keys whose intents are not acknowledged yet."""
+        self._unchecked = {write.key for write in plan.writes if write.must_be_absent}
+        """Keys that must be absent, and were not read."""
         self._has_sent = False
         """Some message of the commit was sent."""
         self._has_staged = False
@@ -125,10 +129,12 @@ class ParallelCommit:
         if ts is None or plan.read_age_s > READ_AGE_MAX_S or (plan.deadline is not None and ts >= plan.deadline):
             return []
         groups = None if self._is_two_round or len(self._keys) > STAGED_VALUES_MAX else sender.router.cached_groups(self._keys)
-        if groups is None or len(groups) < 2 or any(write.must_be_absent for write in plan.writes):
+        if groups is None or len(groups) < 2:
+            return []
+        entry, beside = groups.pop(sum([entry.end_key <= self._meta.anchor for entry, _ in groups]))
+        if not self._unchecked.isdisjoint(beside):
             return []
         meta = self._meta = msgspec.structs.replace(self._meta, first_ts=ts)
-        entry, beside = groups.pop(sum([entry.end_key <= meta.anchor for entry, _ in groups]))
         staging = _Staging(meta, ts, self._keys, beside, self._values)
         self._has_sent = self._has_staged = True
         first = sender.router.begin_at(entry, staging.request(entry.desc), sender.budget_s)
@@ -153,7 +159,8 @@ class ParallelCommit:
         Raises PortError, SqlError: nothing was written, except for AmbiguousCommitError.
         """
         try:
-            await self._check_absent()
+            if self._unchecked and self._begun is None:
+                await self._check_absent()
             ts = await self._first_c()
         except KvError as error:
             raise port_error(error) from error
@@ -180,8 +187,8 @@ class ParallelCommit:
     # ---- Before ----
 
     async def _check_absent(self) -> None:
-        """Read the keys that must be absent.  Like other reads they are refreshed."""
-        keys = sorted(write.key for write in self._plan.writes if write.must_be_absent)
+        """Read the keys that must be absent, if the stage is to lay their intents.  Like other reads they are refreshed."""
+        keys = [] if self._is_two_round else sorted(self._unchecked.intersection(await self._missing_in_record_range()))
         if not keys:
             return
         reads = RangeReads(self._sender, self._plan.attempt, self._plan.read_ts)
@@ -192,6 +199,7 @@ class ParallelCommit:
             if values[key] is not None:
                 raise KeyExistsError(key)
         self._plan = msgspec.structs.replace(self._plan, reads=tuple(merge([*self._plan.reads, *map(point_span, keys)])))
+        self._unchecked.difference_update(keys)
 
     async def _first_c(self) -> Timestamp:
         if self._plan.read_ts is None or self._plan.read_age_s > READ_AGE_MAX_S:
@@ -229,7 +237,8 @@ class ParallelCommit:
         return RecordReply(TxnStatus.COMMITTED, ts)
 
     async def _begin_stage(self, ts: Timestamp) -> _Try:
-        staging = _Staging(self._meta, ts, self._keys, await self._missing_in_record_range(), self._values)
+        beside = tuple(filterfalse(self._unchecked.__contains__, await self._missing_in_record_range()))
+        staging = _Staging(self._meta, ts, self._keys, beside, self._values)
         self._has_staged = True
         return _Try(staging, self._sender.begin(self._meta.anchor, staging.request), None)
 
@@ -274,7 +283,8 @@ class ParallelCommit:
         return BumpReply(_bound(ts, [reply for _, reply in replies]))
 
     def _prewrite_request(self, ts: Timestamp, desc: RangeDescriptor, group: tuple[bytes, ...]) -> PrewriteRequest:
-        return PrewriteRequest(desc.range_id, self._meta, ts, group, tuple(map(self._values.__getitem__, group)))
+        values, absent = tuple(map(self._values.__getitem__, group)), bytes(map(self._unchecked.__contains__, group))
+        return PrewriteRequest(desc.range_id, self._meta, ts, group, values, 0, (), absent * any(absent), self._plan.read_ts or ts)
 
     # ---- After ----
 

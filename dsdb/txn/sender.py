@@ -12,6 +12,7 @@ from typing import TypeAlias, TypeVar
 
 import trio
 
+from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.requests import Reply, Request
@@ -138,7 +139,7 @@ class Sender:
                 results = await self._send_few(*begun, ask)
             elif len(rest) <= min(FEW_ITEMS, items_max):
                 groups = await cut(rest)
-                results = await self._send_few(groups, [self.begin(*_request_of(*each, ask)) for each in groups], ask)
+                results = await self._send_few(groups, self.begin_by_range(groups, ask), ask)
             else:
                 results = await self._send_in_lanes(await cut(rest), ask, items_max, is_reading)
             rest, failed, begun = [], [], None
@@ -159,9 +160,21 @@ class Sender:
     async def _send_few(
         self, groups: Groups[P], firsts: Sequence[FirstTry | None], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
     ) -> Iterable[tuple[tuple[P, ...], Reply | KvError]]:
-        """Finish one request for each group.  They need tasks only if some could not begin at once."""
-        asks = [partial(self.send, *_request_of(*each, ask), None, first) for each, first in zip(groups, firsts)]
-        return zip([group for _, group in groups], await self.round(asks, are_begun=all(firsts[1:])))
+        """Finish one request for each group.  Only those whose first try fails, or was not made, need `send`."""
+        found: dict[tuple[P, ...], Reply | KvError] = {}
+        began = self._begin()
+        for (_, group), first in zip(groups, firsts) if all(firsts) else ():
+            answer = None if first is None else first.answer
+            if isinstance(answer, Pending):
+                await answer.wait_settled()
+            if (reply := answer.peek() if isinstance(answer, Pending) else answer) is None:
+                break
+            found[group] = reply
+        self._spend_budget(began)
+        if rest := list(zip(groups, firsts))[len(found) :]:
+            asks = [partial(self.send, *_request_of(*each, ask), None, first) for each, first in rest]
+            found.update(zip([group for (_, group), _ in rest], await self.round(asks, are_begun=all(firsts[1:]))))
+        return found.items()
 
     async def _send_in_lanes(
         self,

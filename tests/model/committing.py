@@ -162,10 +162,11 @@ class Committing(Anyone):
 
     # ---- Many-range commit ----
 
-    def prewrite(self, attempt: Attempt, key: str, ts: int, value: Any, seq: int = 0) -> Steps:
-        """Lay one intent.  Returns ("ok", its timestamp), ("fail",) or TIMEOUT."""
+    def prewrite(self, attempt: Attempt, key: str, ts: int, value: Any, seq: int = 0, since: int | None = None) -> Steps:
+        """Lay one intent, unless the key has changed above `since`.  Returns ("ok", its timestamp), ("fail",) or TIMEOUT."""
+        since = attempt.since if since is None else since
         for _ in range(PREWRITE_TRIES_MAX):
-            intent = (attempt.id, key, value, ts, attempt.anchor, attempt.first_ts, seq, attempt.mark or 0, attempt.since)
+            intent = (attempt.id, key, value, ts, attempt.anchor, attempt.first_ts, seq, attempt.mark or 0, since)
             reply = yield from self.ask(key, Range.prewrite, *intent)
             if reply is TIMEOUT or reply[0] == "ok":
                 return reply
@@ -199,16 +200,19 @@ class Committing(Anyone):
             attempt.first_ts = self.choose_first_ts(ts)
         attempt.anchor = next(iter(attempt.writes))
         missing = list(attempt.writes)
+        # The prewrites of these keys check them, and their intents protect them afterwards.
+        checked = tuple([k for k in missing[1:] if k in attempt.spans and k not in attempt.lows and attempt.first_ts % 2])
+        self.world.seen["checked by a prewrite"] += bool(checked)
         for _ in range(COMMIT_MANY_ROUNDS_MAX):
             late_refresh = None
             if ts > attempt.read_ts:
                 if "refresh_before_staging" in self.off:
-                    late_refresh = self.refresh(attempt, ts)
-                elif not (yield from self.refresh(attempt, ts)):
+                    late_refresh = self.refresh(attempt, ts, checked)
+                elif not (yield from self.refresh(attempt, ts, checked)):
                     break
             if ts > attempt.first_ts:
                 self.world.seen["staged again"] += 1
-            result = yield from self.stage_and_prewrite(attempt, ts, missing, late_refresh)
+            result = yield from self.stage_and_prewrite(attempt, ts, missing, checked, late_refresh)
             if result[0] == "committed":
                 attempt.commit_ts = result[1]
                 return "committed"
@@ -221,9 +225,12 @@ class Committing(Anyone):
                 ts = yield "oracle"
         return (yield from self.abort_many(attempt))
 
-    def stage_and_prewrite(self, attempt: Attempt, ts: int, missing: list[str], late_refresh: Steps | None) -> Steps:
+    def stage_and_prewrite(
+        self, attempt: Attempt, ts: int, missing: list[str], checked: tuple[str, ...], late_refresh: Steps | None
+    ) -> Steps:
         """Run one round of a parallel commit.  Returns ("committed", ts), ("failed",) or ("bump", lower bound of the next stage)."""
-        jobs = [self.stage(attempt, ts)] + [self.prewrite(attempt, k, ts, attempt.writes[k]) for k in missing]
+        since = dict.fromkeys(() if "prewrite_checks" in self.off else checked, attempt.read_ts)
+        jobs = [self.stage(attempt, ts)] + [self.prewrite(attempt, k, ts, attempt.writes[k], since=since.get(k)) for k in missing]
         if late_refresh:
             jobs.append(late_refresh)
         results = yield jobs

@@ -81,6 +81,7 @@ RULES: dict[str, str] = {
     "refresh_under_own": "a refresh looks at versions under the transaction's own intents",
     "refresh_before_staging": "the refresh has succeeded before the record is staged",
     # many ranges
+    "prewrite_checks": "a written key that no refresh covers is checked under the latch that lays its intent",
     "stage_at_or_below": "an intent above the staged timestamp does not count as written",
     "stage_push": "a reader's push is remembered at the anchor and bumps the staging",
     "stage_tombstone": "an abort without a record leaves a tombstone in the anchor's leaseholder",

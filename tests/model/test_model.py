@@ -14,6 +14,7 @@ from tests.model.scenarios import SCENARIOS
 SEEDS = range(2500)
 
 AT_LEAST = {
+    "checked by a prewrite": 200,
     "collected": 40,
     "commit at a node": 150,
     "step carried": 500,
@@ -41,6 +42,7 @@ CAUGHT_WITHIN_HISTORIES = {
     "lease_low_water": 400,
     "one_bump_local": 400,
     "refresh": 200,
+    "prewrite_checks": 400,
     "stage_at_or_below": 200,
     "recover_staging": 200,
     "recover_prevent": 600,

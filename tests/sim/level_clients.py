@@ -31,10 +31,10 @@ class LevelClients(Clients):
     def _acts(self) -> dict[str, Callable[[int], Awaitable[None]]]:
         return super()._acts() | {"levels": self._change_lists, "references": self._change_references}
 
-    async def _transact(self, kind: str, client: int, record: Pending, act: Act, pause_s: float, *, past_ms: int = 0) -> None:
+    async def _transact(self, kind: str, client: int, record: Pending, act: Act, pause_s: float, *, past_ms: int = 0) -> bool:
         if kind == "bank" and "levels" in self._kinds:
             act = self._at_some_level(act, record)
-        await super()._transact(kind, client, record, act, pause_s, past_ms=past_ms)
+        return await super()._transact(kind, client, record, act, pause_s, past_ms=past_ms)
 
     def _at_some_level(self, act: Act, record: Pending) -> Act:
         level = self._chance.choice(LEVELS)

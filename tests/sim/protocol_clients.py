@@ -6,6 +6,7 @@
 | bank | move money between accounts in several ranges; read all accounts, now or as they were | `bank` |
 | auditors | only read all accounts of the bank as they were, mostly at followers | `bank` |
 | registers | read, set, or compare and set a single key | `register`: linearizable, key by key |
+| claims | insert a ticket without reading it, beside writes in any ranges | at most one succeeds, and a first one is not refused |
 
 `level_clients` adds clients below SERIALIZABLE.
 
@@ -24,7 +25,14 @@ import msgspec
 import trio
 
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
-from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, RangeUnavailableError, RowLockedError, TransactionRetryError
+from dsdb.sql.ports.transactions import (
+    AmbiguousCommitError,
+    KeyExistsError,
+    PortError,
+    RangeUnavailableError,
+    RowLockedError,
+    TransactionRetryError,
+)
 from dsdb.storage.encoding.row_codec import codec_for
 from dsdb.storage.keys import Span, index_prefix
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
@@ -38,6 +46,7 @@ from tests.sim.simulated_time import EventHeap
 CLIENTS = 6
 RANGES = 3
 LISTS, ACCOUNTS, REGISTERS = 6, 4, 4
+TICKETS = 256
 TOTAL = ACCOUNTS * 100
 KINDS = ("lists", "bank", "registers")
 ATTEMPTS_MAX = 4
@@ -124,6 +133,10 @@ class Clients:
         """Answers to clients.  Two runs of a seed must have the same trace."""
         self.slowest_s = 0.0
         self._scans = 0
+        self._claims: list[list[int]] = [[]]
+        """For each ticket, the transactions that have claimed it."""
+        self._owners: dict[int, int] = {}
+        """Ticket → the transaction that was told that it has it."""
 
     # ---- Bursts ----
 
@@ -154,7 +167,7 @@ class Clients:
     def _acts(self) -> dict[str, Callable[[int], Awaitable[None]]]:
         """Return, for each kind of client, the function that runs one transaction."""
         audit = partial(self._transfer, is_audit=True)
-        return {"lists": self._append, "bank": self._transfer, "auditors": audit, "registers": self._use_register}
+        return {"lists": self._append, "bank": self._transfer, "auditors": audit, "registers": self._use_register, "claims": self._claim}
 
     async def _loop(self, client: int) -> None:
         acts = self._acts()
@@ -302,16 +315,38 @@ class Clients:
 
         await self._transact("registers", client, record, act, 0.0)
 
+    async def _claim(self, client: int) -> None:
+        if self._chance.random() < 0.4 and len(self._claims) < TICKETS:
+            self._claims.append([])
+        record, ticket = self.records["claims"].begin(client), len(self._claims) - 1
+        self._claims[ticket].append(record.number)
+        is_reading, beside = self._chance.random() < 0.5, [key_of(5, number) for number in self._chance.sample(range(CLIENTS), 2)]
+
+        async def act(txn: KvTransaction) -> None:
+            if is_reading:
+                await txn.get(beside)
+            for key in beside:
+                txn.put(key, encode(record.number))
+            txn.insert(key_of(4, ticket), encode(record.number))
+
+        try:
+            if await self._transact("claims", client, record, act, 0.0) and self._owners.setdefault(ticket, record.number) != record.number:
+                raise Violation(f"two transactions have inserted ticket {ticket}")
+        except KeyExistsError:
+            self._events["claims: refused"] += 1
+            if self._claims[ticket] == [record.number]:
+                raise Violation(f"the only claim of ticket {ticket} has found it taken") from None
+
     # ---- How they do it ----
 
-    async def _transact(self, kind: str, client: int, record: Pending, act: Act, pause_s: float, *, past_ms: int = 0) -> None:
-        """Run a transaction on a random host, with retries, and record its outcome."""
+    async def _transact(self, kind: str, client: int, record: Pending, act: Act, pause_s: float, *, past_ms: int = 0) -> bool:
+        """Run a transaction on a random host, with retries, and record its outcome.  Return whether it is known to have committed."""
         records = self.records[kind]
         node = self._chance.choice(self._hosts).node
         if node is None:
             records.fail(record, "the host is down")
             await trio.sleep(0.05)
-            return
+            return False
         asked = Asked()
         self._asked[asked] = node
         attempts = self._chance.randint(1, ATTEMPTS_MAX)
@@ -327,13 +362,14 @@ class Clients:
             if patience_s == HANGS_S and not asked.has_died:
                 raise Violation(f"a transaction of {kind} has not ended after {HANGS_S:g} s")
             self._events[f"{kind}: nobody knows"] += 1
-            return  # leave it open in the history, because its process may still commit it
+            return False  # leave it open in the history, because its process may still commit it
         if node.thaws == thaws:
             self.slowest_s = max(self.slowest_s, seconds)
             limit_s = LIMIT_S + pause_s + (FLUSH_S if self.flushes else 0)
             if seconds > limit_s * attempts:
                 raise Violation(f"a transaction of {kind} took {seconds:.1f} s")
         self._note(kind, record, answer)
+        return not isinstance(answer, Exception)
 
     def _note(self, kind: str, record: Pending, answer: int | Exception) -> None:
         records = self.records[kind]

@@ -29,6 +29,7 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.requests import follower_reads
 from dsdb.store.shared.liveness import Liveness
 from dsdb.store.state.open_intents import OpenIntents
+from dsdb.txn.parallel_commit import ParallelCommit
 from tests.sim import node_mutants
 from tests.sim.node_mutants import _bounded, _TooLong
 from tests.sim.protocol_sim import simulate
@@ -115,6 +116,21 @@ def nothing_is_noted_where_nothing_was_resolved(patch: pytest.MonkeyPatch) -> No
     patch.setattr(Replica, "finish", forget)
 
 
+def prewrites_do_not_check(patch: pytest.MonkeyPatch) -> None:
+    """The prewrites of a parallel commit do not check the keys that must be absent (rule 12)."""
+    request = ParallelCommit._prewrite_request
+    patch.setattr(ParallelCommit, "_prewrite_request", lambda *args: replace(request(*args), absent=b""))
+
+
+def stages_lay_unread_keys(patch: pytest.MonkeyPatch) -> None:
+    """A stage lays the intent of a key that must be absent, although nobody has read it (rule 12)."""
+
+    async def forget(self: ParallelCommit) -> None:
+        self._unchecked.difference_update(await self._missing_in_record_range())
+
+    patch.setattr(ParallelCommit, "_check_absent", forget)
+
+
 class AllPassable(dict[bytes, Timestamp]):
     """Lets reads ignore the intents of every attempt."""
 
@@ -181,6 +197,8 @@ MUTANTS = (
     Mutant(newer_versions_do_not_bump_prewrites, ("echo",)),
     Mutant(earlier_flushes_replace_later_ones, ("echo",)),
     Mutant(nothing_is_noted_where_nothing_was_resolved, ("echo",)),
+    Mutant(prewrites_do_not_check, ("splits", "transfer"), ("claims",), seconds=12.0),
+    Mutant(stages_lay_unread_keys, ("splits", "transfer"), ("claims",), seconds=12.0),
     Mutant(followers_read_past_intents, ("orphan", "gateway"), ("bank",) * 2 + ("auditors",) * 4),
     Mutant(spans_are_vouched_for_and_not_noted, ("delays",)),
     Mutant(replicas_do_not_wait_for_what_was_vouched_for, ("delays",)),

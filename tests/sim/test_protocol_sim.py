@@ -46,6 +46,12 @@ def test_damage_that_is_met_while_a_command_is_applied_ends_no_node() -> None:
     simulate(2040, 3.0, (*faults, *elastic), clients=("registers",), elastic=True)
 
 
+def test_a_key_is_inserted_once_while_ranges_split_and_leases_move() -> None:
+    events: Counter[str] = Counter()
+    simulate(1, 10.0, ("splits", "transfer", "late"), clients=("claims",), events=events)
+    assert min(events[name] for name in ("claims: done", "claims: refused", "txn: parallel_commits")) > 0, events
+
+
 @pytest.mark.long
 def test_a_killed_node_leaves_no_commit_waiting() -> None:
     simulate(2, 60.0, ("gather",), clients=("levels", "lists"))

@@ -8,6 +8,7 @@ import random
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import compress
 from typing import Any, ClassVar
 
 import msgspec
@@ -285,6 +286,10 @@ class FakeRange:
             intent = self.intents.get(key)
             if intent is not None and intent.meta.attempt != attempt:
                 raise Met(key, intent, request.ts, abort=True, pusher=Pusher(request.meta.first_ts))
+        for key in compress(request.keys, request.absent):
+            ts, value = max(self.versions.get(key, ()), default=(0, None), key=lambda version: version[0])
+            if value is not None and key not in self.intents:
+                raise KvError(KeyExists(key) if ts <= request.read_ts else Conflict(key, ts))  # type: ignore[operator, arg-type]
         for key, value in zip(request.keys, request.values):
             intent = self.intents.get(key)
             if intent is None:

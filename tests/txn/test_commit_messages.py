@@ -170,7 +170,7 @@ def test_what_was_read_and_has_changed_ends_the_commit_and_says_where() -> None:
     run(test)
 
 
-def test_keys_that_must_be_absent_are_read_over_many_ranges() -> None:
+def test_keys_that_must_be_absent_are_checked_over_many_ranges() -> None:
     async def test(world: World) -> None:
         await world.write(d=b"there")
         txn = world.begin()
@@ -180,7 +180,13 @@ def test_keys_that_must_be_absent_are_read_over_many_ranges() -> None:
         with pytest.raises(KeyExistsError) as caught:
             await txn.commit()
         assert caught.value.key == D
-        assert world.link.count()["PrewriteRequest"] == 0
+        assert await world.read(A, D) == [None, b"there"]
+        txn, prewrites = world.begin(), world.link.count()["PrewriteRequest"]
+        txn.insert(D, b"1")  # the anchor, whose intent the stage would lay
+        txn.insert(A, b"1")
+        with pytest.raises(KeyExistsError):
+            await txn.commit()
+        assert world.link.count()["PrewriteRequest"] == prewrites
         txn = world.begin()
         txn.insert(A, b"1")
         txn.insert(C, b"1")

@@ -86,6 +86,23 @@ def test_a_commit_over_two_nodes_takes_fewer_than_three_commands() -> None:
     placed(body)
 
 
+def test_the_prewrite_of_a_new_key_checks_it_without_a_read() -> None:
+    async def body(cluster: Cluster, counts: Counts) -> None:
+        await move(cluster, [C], ORACLE)
+        txn, before = await update(cluster, [A], b"new"), counts()
+        txn.insert(C + b"new", b"first")
+        await txn.commit()
+        assert not kinds_of(counts() - before, REQUESTS)["Read"]
+        txn = await update(cluster, [A], b"newer")
+        txn.insert(C + b"new", b"second")
+        with pytest.raises(KeyExistsError):
+            await txn.commit()
+        await txn.rollback()
+        assert await cluster.begin().get([A, C + b"new"]) == [b"new", b"first"]
+
+    placed(body)
+
+
 @pytest.mark.parametrize("host_of_c", [LEASEHOLDER, ORACLE])
 def test_a_lock_passes_on_before_the_intent_is_resolved_and_no_version_is_lost(host_of_c: int) -> None:
     async def body(cluster: Cluster, counts: Counts) -> None:

@@ -19,7 +19,7 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.packed_keys import PackedKeys
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.txn.commit_plan import all_hold, refresh_from_lows, refresh_present
+from dsdb.txn.commit_plan import all_hold, refresh_from_lows, refresh_keys, refresh_present
 from dsdb.txn.read_spans import SPANS_MAX, ReadSpans, condense, spans_of_keys
 from dsdb.txn.sender import Sender
 
@@ -151,13 +151,12 @@ class Checks(msgspec.Struct, eq=False):
 
         Raises KvError, such as Conflict.
         """
-        points = [(point_span(key), check.low) for key, check in sorted(self.keys.items()) if check.low < high]
-        spans = _disjoint([(span, check.low) for span, check in self.spans.items() if check.low < high])
-        refreshes: list[Callable[[], Awaitable[object]]] = [
-            partial(refresh_from_lows, sender, attempt, some, high) for some in (points, spans) if some
-        ]
-        present = [key for key, check in self.needed_present() if check.low < high]
-        if present:
+        refreshes: list[Callable[[], Awaitable[object]]] = []
+        if lows := {key: check.low for key, check in self.keys.items() if check.low < high}:
+            refreshes.append(partial(refresh_keys, sender, attempt, lows, high))
+        if self.spans and (spans := _disjoint([(span, check.low) for span, check in self.spans.items() if check.low < high])):
+            refreshes.append(partial(refresh_from_lows, sender, attempt, spans, high))
+        if self.present and (present := [key for key, check in self.needed_present() if check.low < high]):
             refreshes.append(partial(refresh_present, sender, attempt, sorted(present), high))
         if refreshes:
             await all_hold(sender, refreshes)
