@@ -820,3 +820,8 @@ class TriggerProtocolError(SqlError):
     """A trigger's function was fired by an event that it is not made for."""
 
     sqlstate = "39P01"
+
+
+def is_catchable(error: SqlError) -> bool:
+    """Tell whether a routine's handler may catch an error.  After a conflict or a lost node the transaction cannot go on."""
+    return not isinstance(error, SerializationError) and type(error).sqlstate[:2] not in ("08", "57") and type(error).sqlstate != "40003"

@@ -88,6 +88,16 @@ class SpanScan(NamedTuple):
     only_keys: bool = False
 
 
+class Reader(Protocol):
+    """The reads of a transaction."""
+
+    def get(self, keys: Sequence[bytes]) -> Awaitable[list[bytes | None]]:
+        """See `Transaction.get`."""
+
+    def scan_many(self, scans: Sequence[SpanScan]) -> Awaitable[list[list[tuple[bytes, bytes]]]]:
+        """See `Transaction.scan_many`."""
+
+
 class Transaction(Protocol):
     """The reads and writes of one transaction: a single statement, a transaction block, or a change of the catalogue."""
 

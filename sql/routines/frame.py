@@ -15,12 +15,13 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement, assignment_to
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.condition_names import condition_error
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionTerminationError, SerializationError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionTerminationError, SqlError
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
 from dsdb.sql.resources.worker_thread import are_heavy
 from dsdb.sql.routines.catalog_release import leave_catalog
 from dsdb.sql.routines.subtransactions import subtransaction
+from dsdb.sql.session.context.epochs import begin_epoch
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
@@ -67,12 +68,14 @@ class Frame(msgspec.Struct, eq=False):
         """Stores the rows that the calling statement has gathered, if it is in the middle of a write."""
         return (self.trigger and self.trigger.store_rows) or self.execution.store_rows
 
-    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
+    def run(
+        self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False
+    ) -> Awaitable[Result]:
         """Run a statement.  If it has rows, the result has `rows`: all, or at least as many as are wanted.  Raises SqlErrors.
 
         stops: a query ends after the wanted rows, and has no effects for others.
         """
-        return await self.execution.services.nested.run(self, statement, parameters, wanted, stops)
+        return self.execution.services.nested.run(self, statement, parameters, wanted, stops)
 
     async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
         """Compute further rows of an open query, as a statement of their own.  Raises SqlErrors."""
@@ -91,10 +94,10 @@ class Frame(msgspec.Struct, eq=False):
         return await self.execution.services.nested.cursor(self, statement, parameters, is_scrollable)
 
     def context(self) -> object:
-        """Return a value that is equal in all frames of the node in which names and expressions mean the same."""
-        execution, session = self.execution, self.execution.session
-        version, is_seeded = (execution.outermost or execution).catalog.version, session.random_values is not None
-        return version, session.temporary.number, session.database, session.user, session.settings.of_plans, is_seeded
+        """Return a value that is equal in all frames of the node in which names and expressions mean the same.  Raises SqlErrors."""
+        execution = self.execution
+        session, catalog = execution.session, (execution.outermost or execution).catalog
+        return (session.epoch if session.epoch.catalog is catalog else begin_epoch(session, None, catalog, execution.services)).stamp
 
     def values_in(self, context: object) -> Sequence[Datum] | None:
         """Return the statement values, unless the frame has left a context."""
@@ -141,6 +144,7 @@ class Frame(msgspec.Struct, eq=False):
     def use_cursors(self) -> OpenCursors:
         """Return the session's cursors.  A replay could not move them again, so the transaction gets none.  Raises BlockNeededError."""
         session = self.execution.session
+        self.nesting.check_alone()
         if session.transaction is not None:
             session.transaction.journal.close()
         elif not session.reads_past:
@@ -156,6 +160,7 @@ class Frame(msgspec.Struct, eq=False):
 
     def subtransaction(self) -> AbstractAsyncContextManager[None]:
         """Undo all that the statements within have done if a SqlError ends it.  Any exception goes on."""
+        self.nesting.check_alone()
         return subtransaction(self.execution, self.nesting, self.store_rows)
 
     async def end_transaction(self, *, commit: bool, chain: bool = False) -> None:
@@ -185,6 +190,7 @@ class Frame(msgspec.Struct, eq=False):
         notices, nesting = self.execution.attempt.notices, self.nesting
         if (notices and notices[-1] is _TOO_MANY_NOTICES) or not self.execution.session.shows(notice.severity):
             return
+        nesting.check_alone()
         nesting.notice_chars += sum([len(text or "") for text in (notice.message, notice.detail, notice.hint, notice.context)])
         notices.append(notice if len(notices) < NOTICES_MAX and nesting.notice_chars <= NOTICE_CHARS_MAX else _TOO_MANY_NOTICES)
 
@@ -193,6 +199,7 @@ class Frame(msgspec.Struct, eq=False):
         nesting, pace = self.nesting, self.execution.attempt
         pace.work += STEP_WORK
         nesting.turns += turns
+        nesting.steps_max -= turns
         if pace.work >= PAUSE_COST:
             await pace.pause()
         if nesting.turns >= TURNS_WITH_CATALOG_MAX and not nesting.has_left_catalog:
@@ -202,8 +209,3 @@ class Frame(msgspec.Struct, eq=False):
 def no_query(result: Result) -> SqlError:
     """Return the error for a statement that has no rows for a cursor or a loop."""
     return condition_error("invalid_cursor_definition", f"cannot open {result.tag.rstrip(' 0123456789') or 'empty'} query as cursor")
-
-
-def is_catchable(error: SqlError) -> bool:
-    """Tell whether a routine's handler may catch an error.  After a conflict or a lost node the transaction cannot go on."""
-    return not isinstance(error, SerializationError) and type(error).sqlstate[:2] not in ("08", "57") and type(error).sqlstate != "40003"

@@ -54,7 +54,8 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
     nesting.atomic += is_atomic
     nesting.trigger_depth += is_trigger
     try:
-        if not has_settings and nesting.depth % TASK_DEPTH:
+        # A call in lockstep must stay in its task, and calls nothing further.
+        if not has_settings and (nesting.depth % TASK_DEPTH or nesting.reader is not None):
             return await body.run(frame, arguments)
         with own_settings(execution, routine, nesting):
             return await (body.run(frame, arguments) if nesting.depth % TASK_DEPTH else _in_new_task(body, frame, arguments))

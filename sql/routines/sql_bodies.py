@@ -4,10 +4,11 @@ Not here: the bodies that are inlined, and never run by themselves (`dsdb.sql.bi
 """
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
+from dsdb.sql.bind.context.effects import may_use_rows
 from dsdb.sql.bind.scalars.routines.bodies import InputName, ResultForm, input_named, result_form
 from dsdb.sql.bind.scalars.routines.polymorphism import is_polymorphic
 from dsdb.sql.bind.statements.bound_statement import result_columns
@@ -24,22 +25,14 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType, row_of
-from dsdb.storage.datum import Datum
 
 
-class _Step:
-    """A statement of a body, and the input for each of its parameters."""
+class _Step(NamedTuple):
+    """A statement of a body, and the input for each of its parameters.  is_expression: it is a query without tables."""
 
-    def __init__(self, statement: NestedStatement, call: RoutineCall) -> None:
-        self.statement = statement
-        self.inputs: list[InputName] = [found for name in statement.variables if (found := input_named(call, name)) is not None]
-
-    def parameters(self, arguments: Sequence[Any]) -> list[Parameter]:
-        """Return its parameters for the values of the inputs."""
-        return [
-            Parameter(type_, arguments[place] if field is None or arguments[place] is None else arguments[place][field])
-            for place, field, type_ in self.inputs
-        ]
+    statement: NestedStatement
+    inputs: list[InputName]
+    is_expression: bool
 
 
 def _steps(call: RoutineCall) -> list[_Step]:
@@ -49,7 +42,8 @@ def _steps(call: RoutineCall) -> list[_Step]:
         statement = nested_statement(parsed, lambda name: input_named(call, name) is not None, "use_column")
         # With other references, the same text means other tables.
         parsed = msgspec.structs.replace(statement.parsed, key=(statement.parsed.key, references))
-        steps.append(_Step(msgspec.structs.replace(statement, parsed=parsed), call))
+        inputs = [found for name in statement.variables if (found := input_named(call, name)) is not None]
+        steps.append(_Step(msgspec.structs.replace(statement, parsed=parsed), inputs, statement.is_query and not may_use_rows(parsed)))
     return steps
 
 
@@ -76,28 +70,31 @@ class SqlBody:
         self._form: tuple[list[SqlType] | None, ResultForm] = (None, ResultForm((), is_row=False))
         """The types of the last result's columns, and what became of them."""
 
-    async def run(self, frame: Frame, arguments: Sequence[Datum]) -> Any:
+    async def run(self, frame: Frame, arguments: Sequence[Any]) -> Any:
         """See `Body.run`."""
         call, number = self._call, 0
+        is_whole = call.routine.is_procedure or call.routine.returns_set
         try:
-            for number, step in enumerate(self._steps, start=1):
-                if number == len(self._steps) and call.result != VOID:
-                    return await self._result(frame, step.statement, step.parameters(arguments))
-                is_last_query = number == len(self._steps) and step.statement.is_query and not call.routine.is_procedure
-                await frame.run(step.statement, step.parameters(arguments), 1 if is_last_query and not call.routine.returns_set else ALL)
+            for number, (statement, inputs, is_expression) in enumerate(self._steps, start=1):
+                parameters = [
+                    Parameter(type_, arguments[place] if field is None or arguments[place] is None else arguments[place][field])
+                    for place, field, type_ in inputs
+                ]
+                is_last = number == len(self._steps)
+                if not is_last or call.result == VOID:
+                    await frame.run(statement, parameters, 1 if is_last and statement.is_query and not is_whole else ALL)
+                elif call.routine.returns_set:
+                    return await self._values(frame, await frame.run(statement, parameters), ALL)
+                elif is_expression and (found := frame.evaluate_nowait(statement, parameters)) is not None and found[0] == call.result:
+                    return found[1]
+                else:
+                    values = await self._values(frame, await frame.run(statement, parameters, 1, stops=True), 1)
+                    return values[0] if values else None
         except SqlError as error:
             error.position = None
             error.add_context(f"{_context(call.routine)} statement {number}")
             raise
         return [] if call.routine.returns_set else None
-
-    async def _result(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> Any:
-        if self._call.routine.returns_set:
-            return await self._values(frame, await frame.run(statement, parameters), ALL)
-        if (found := frame.evaluate_nowait(statement, parameters)) is not None and found[0] == self._call.result:
-            return found[1]
-        values = await self._values(frame, await frame.run(statement, parameters, 1, stops=True), 1)
-        return values[0] if values else None
 
     async def _values(self, frame: Frame, result: Result, wanted: int) -> Sequence[Any]:
         """Convert the first rows of the last statement to values of the routine's result."""

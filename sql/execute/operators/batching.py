@@ -14,6 +14,7 @@ Invariants:
 
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Any, TypeVar, cast
@@ -41,6 +42,10 @@ class _Read(msgspec.Struct):
 
     kind: str | VectorFunction
     items: Sequence[Any]
+
+
+class _Dropped(BaseException):
+    """Ends a run after another has failed."""
 
 
 @types.coroutine
@@ -114,6 +119,9 @@ async def in_lockstep(coroutines: Sequence[Coroutine[Any, Any, T]], run: Run) ->
                 answers += await _answers(calls, partial(call_in_step, cast(VectorFunction, function), run))
     except BaseException:
         for coroutine in coroutines:
+            # `close` alone would not end an asynchronous generator that the coroutine is waiting in.
+            with suppress(_Dropped, RuntimeError):
+                coroutine.throw(_Dropped())
             coroutine.close()
         raise
     return results

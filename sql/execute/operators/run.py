@@ -13,11 +13,11 @@ Invariants:
 
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 
-from dsdb.sql.ports.transactions import SpanScan
+from dsdb.sql.ports.transactions import Reader
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.session.context.execution import Execution
@@ -29,16 +29,6 @@ ALL = sys.maxsize
 """The number of rows that a consumer without a limit wants."""
 BATCH_ROWS_MAX = 256
 _READ_ROWS = "the rows that the statement reads need"
-
-
-class Reader(Protocol):
-    """The reads of a transaction."""
-
-    def get(self, keys: Sequence[bytes]) -> Awaitable[list[bytes | None]]:
-        """See `Transaction.get`."""
-
-    def scan_many(self, scans: Sequence[SpanScan]) -> Awaitable[list[list[tuple[bytes, bytes]]]]:
-        """See `Transaction.scan_many`."""
 
 
 class OverBudgetError(Exception):
@@ -112,7 +102,7 @@ class Run(msgspec.Struct, eq=False):
 
 def begin_run(execution: Execution) -> Run:
     """Return the run of a statement's outermost plan."""
-    return Run(execution, execution.parameters, execution.txn, Meter(ALL, is_statement_heavy(), execution.attempt))
+    return Run(execution, execution.parameters, execution.reader or execution.txn, Meter(ALL, is_statement_heavy(), execution.attempt))
 
 
 Consumer: TypeAlias = Callable[[Sequence[Row]], Awaitable[int]]

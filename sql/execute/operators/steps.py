@@ -1,7 +1,7 @@
 """Operators that pass rows on as they come: Values, Filter, Project, Distinct and Limit.  Also the steps that others build from scalars.
 
 Invariants:
-- A step with effects gets one row at a time, and only if its consumer wants another.
+- A step with effects gets one row at a time, and only if its consumer wants another.  Functions that only read run ahead (`calls_ahead`).
 """
 
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
+from dsdb.sql.execute.operators.calls_ahead import CallsAhead, shared_calls
 from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, Compile, compile_awaited, has_effects, positions_of
 from dsdb.sql.execute.operators.long_values import may_lengthen, next_batch_size
 from dsdb.sql.execute.operators.pipeline import Batch, Flow, Pipeline
@@ -90,13 +91,17 @@ def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Comp
     return _for_rows(source.function(), scalars)
 
 
-def write_step(step: Step, rows: str, columns: Sequence[str], pipeline: Pipeline, flow: Flow, *, is_lazy: bool) -> None:
-    """Write the call of a step for some rows.  columns: of its results.  is_lazy: it has effects."""
-    source, function = pipeline.source, pipeline.bind(step, "step")
-    row = source.local("row")
-    with source.block(f"for {row} in {rows}" if is_lazy else f"if {rows}"):
-        flow.take(Batch(source.assign(f"await {function}({f'({row},)' if is_lazy else rows}, run)", "rows"), columns))
-        if is_lazy:
+def write_step(step: Step, rows: str, columns: Sequence[str], pipeline: Pipeline, flow: Flow, lazy: Sequence[Scalar]) -> None:
+    """Write the call of a step for some rows.  columns: of its results.  lazy: its scalars, if they have effects."""
+    source, row = pipeline.source, pipeline.source.local("row")
+    if lazy and (calls := shared_calls(step, lazy)) is not None:
+        ahead = source.assign(f"{source.bind(CallsAhead, 'ahead')}({source.bind(calls, 'calls')}, {rows}, run)", "ahead")
+        call = f"{ahead}.next({flow.wanted})"
+    else:
+        call = f"{source.bind(step, 'step')}({f'({row},)' if lazy else rows}, run)"
+    with source.block(f"for {row} in {rows}" if lazy else f"if {rows}"):
+        flow.take(Batch(source.assign(f"await {call}", "rows"), columns))
+        if lazy:
             source.line(f"if {flow.wanted} <= 0: break")
 
 
@@ -107,7 +112,7 @@ def filtered(conditions: Sequence[Scalar], columns: Sequence[str], pipeline: Pip
     if is_quick(conditions, columns):
         return Flow(lambda batch: flow.take(batch.then(Keep(conditions))), flow.wanted)
     step = filtering(conditions, columns, pipeline.compile)
-    return Flow(lambda batch: write_step(step, pipeline.rows(batch), columns, pipeline, flow, is_lazy=is_lazy), flow.wanted)
+    return Flow(lambda batch: write_step(step, pipeline.rows(batch), columns, pipeline, flow, conditions if is_lazy else ()), flow.wanted)
 
 
 def equality_key(types: Sequence[SqlType]) -> Callable[[Row], object]:
@@ -178,7 +183,9 @@ def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:
         return [row + more for row, more in zip(rows, await compute(rows, run))]
 
     def take(rows: str) -> None:
-        write_step(extend if project.keeps_source else compute, rows, project.columns, pipeline, flow, is_lazy=has_effects(values))
+        write_step(
+            extend if project.keeps_source else compute, rows, project.columns, pipeline, flow, values if has_effects(values) else ()
+        )
 
     def take_small_batches(batch: Batch) -> None:
         rows = source.assign(pipeline.rows(batch), "rest")

@@ -180,6 +180,8 @@ class QueryPlan:
         tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
         if self._makes_long_values:
             run.meter.is_heavy = True
+        if is_statement and (effects := self.query.effects).routines and not (effects.locks or effects.writes):
+            execution.calls_ahead = execution.services.effects.keys().isdisjoint(effects.calls)
         if self.sleeps and is_statement and not self.is_writing:
             if self.is_reading:
                 await execution.check_and_release_catalog()

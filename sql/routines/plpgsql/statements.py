@@ -10,9 +10,8 @@ from functools import reduce
 from typing import assert_never
 
 from dsdb.sql.condition_names import codes_of, condition_error
-from dsdb.sql.errors import SqlError
+from dsdb.sql.errors import SqlError, is_catchable
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.frame import is_catchable
 from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns
 from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, Jump
 from dsdb.sql.routines.plpgsql.assignments import assigning, compile_assignment

@@ -22,7 +22,7 @@ from dsdb.sql.bind.statements.nested import NestedStatement, nested_statements
 from dsdb.sql.catalog.code.named_types import without_domains
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.duckdb.engine.python_pool import ERROR_FIELDS, Worker, WorkerPool, error_of, read_message
-from dsdb.sql.errors import ProgramLimitError, SqlError, SqlSyntaxError, UndefinedParameterError
+from dsdb.sql.errors import ProgramLimitError, SqlError, SqlSyntaxError, UndefinedParameterError, is_catchable
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.python.messages import (
@@ -49,7 +49,7 @@ from dsdb.sql.python.messages import (
 from dsdb.sql.python.port import WorkerLostError
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
-from dsdb.sql.routines.frame import Frame, is_catchable
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.python.values import from_python, shape_of, to_python
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Parameter, Result

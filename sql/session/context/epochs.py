@@ -9,7 +9,7 @@ from dsdb.sql.session.state.roles import follow_roles
 from dsdb.sql.session.state.session_state import SessionState
 
 
-def begin_epoch(session: SessionState, statement: ParsedStatement, catalog: Catalog, services: Services) -> Epoch:
+def begin_epoch(session: SessionState, statement: ParsedStatement | None, catalog: Catalog, services: Services) -> Epoch:
     """Give a session the epoch for the catalogue of its statement, and return it.  Raises InvalidAuthorizationError."""
     context = plan_context(session, statement, catalog)
     settings = session.settings
@@ -24,7 +24,7 @@ def begin_epoch(session: SessionState, statement: ParsedStatement, catalog: Cata
     return epoch
 
 
-def plan_context(session: SessionState, statement: ParsedStatement, catalog: Catalog) -> str:
+def plan_context(session: SessionState, statement: ParsedStatement | None, catalog: Catalog) -> str:
     """Return all that plans take from a session, after following its roles.  Raises InvalidAuthorizationError."""
     follow_roles(session, statement, catalog)
     return repr((session.database, session.user, session.temporary.number, session.settings.of_plans, session.random_values is not None))

@@ -33,7 +33,7 @@ from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.functions.call_record import Call
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest
-from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyParts, LockStrength, RowWait, Transaction
+from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyParts, LockStrength, Reader, RowWait, Transaction
 from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.attempt import Attempt
@@ -87,6 +87,10 @@ class Execution(msgspec.Struct, eq=False):
     """Its parameters, then the statement values (`STATEMENT_VALUES`)."""
     next_parameters: Sequence[Sequence[Datum]] = ()
     """Parameters of the next runs of an executemany."""
+    reader: Reader | None = None
+    """Makes the reads of its operators in place of `txn`, if it runs in lockstep with others."""
+    calls_ahead: bool = False
+    """Whether users' functions may be called ahead of their rows: it is a query without other effects (`calls_ahead`)."""
 
     # Its row locks.
     has_locked: bool = False
@@ -171,13 +175,6 @@ class Execution(msgspec.Struct, eq=False):
         other = copy(self)
         other.parameters, other.outermost, other.caller = parameters, self.root, self
         return other
-
-    def for_nested(self, txn: Transaction) -> "Execution":
-        """Return the execution of a statement that a routine of this one runs."""
-        root = self.outermost or self
-        return Execution(
-            self.services, self.session, self.attempt, root.catalog, txn, self.is_in_block, False, False, root.draft, root, self
-        )
 
     def open_queue(self) -> StatementQueue:
         """Return the statement's queue, and make it if need be."""

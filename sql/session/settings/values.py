@@ -69,11 +69,6 @@ class Settings(dict[str, str]):
         return kept
 
     @cached_property
-    def identity(self) -> object:
-        """Stands for this version of the settings in a cache, which must not keep their values."""
-        return object()
-
-    @cached_property
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
         return tuple([self[name] for name in ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE)])

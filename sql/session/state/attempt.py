@@ -19,7 +19,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.ports.transactions import DeadlineExceededError
+from dsdb.sql.ports.transactions import DeadlineExceededError, Reader
 from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.state.journal import JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenObject
@@ -56,6 +56,10 @@ class RunningCall(Protocol):
         """Return the lines of an error's context for this call and for those around it."""
 
 
+class OutOfStepError(Exception):
+    """A call that runs in lockstep with others is about to do more than to read (`dsdb.sql.execute.operators.calls_ahead`)."""
+
+
 class Nesting(msgspec.Struct, eq=False):
     """The calls of routines within an attempt."""
 
@@ -76,6 +80,12 @@ class Nesting(msgspec.Struct, eq=False):
     notice_chars: int = 0
     turns: int = 0
     """Turns of all loops."""
+    steps: int = 0
+    """Nested statements so far."""
+    reader: Reader | None = None
+    """While calls run in lockstep: makes the reads of their statements."""
+    steps_max: int = 0
+    """Meanwhile, the limit of `steps`.  Turns of loops lower it."""
     has_left_catalog: bool = False
     """Whether the statement has released the catalogue, after checking that the lease covers its read timestamp."""
     has_newer_reads: bool = False
@@ -87,6 +97,11 @@ class Nesting(msgspec.Struct, eq=False):
     """Ids of the tables in the nested statements."""
     open_objects: Mapping[int, OpenObject] | None = None
     """The descriptors of large objects as this run of the statement has left them; None until it uses one."""
+
+    def check_alone(self) -> None:
+        """Raise OutOfStepError if calls run in lockstep."""
+        if self.reader is not None:
+            raise OutOfStepError
 
     def begin_transaction(self) -> None:
         """Forget what the statements of an ended transaction have done."""

@@ -16,7 +16,7 @@ from dsdb.sql.session.settings.values import RoleIds
 from dsdb.sql.session.state.session_state import SessionState
 
 
-def follow_roles(session: SessionState, statement: ParsedStatement, catalog: Catalog) -> None:
+def follow_roles(session: SessionState, statement: ParsedStatement | None, catalog: Catalog) -> None:
     """Give a session the present names of its roles.  Raises InvalidAuthorizationError if one was dropped."""
     settings = session.settings
     if settings.roles_version == catalog.version:
@@ -26,7 +26,7 @@ def follow_roles(session: SessionState, statement: ParsedStatement, catalog: Cat
         user, user_id = _present(catalog, session.user, settings.role_ids.user, "RESET SESSION AUTHORIZATION returns to your own role.")
         role, role_id = _present(catalog, settings["role"], settings.role_ids.role, "SET ROLE NONE returns to your own role.")
     except InvalidAuthorizationError:
-        if _changes_role(statement):
+        if statement is not None and _changes_role(statement):
             return
         raise
     session.restore_settings(settings.with_roles(user, role, RoleIds(user_id, role_id), catalog.version))

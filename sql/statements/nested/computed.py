@@ -24,12 +24,13 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.operators.expressions import compile_single_value
-from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Reader, Run, collect
+from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.ir.scalars import Compute
 from dsdb.sql.plan.operators import EngineQuery, EngineStep, Snapshot, walk_plan
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
+from dsdb.sql.ports.transactions import Reader
 from dsdb.sql.resources.worker_thread import without_threads
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.languages import Body, language_named
@@ -140,7 +141,7 @@ class _Computation:
     def __init__(self, function: _Function, last: Sequence[Datum], work: _Work, nesting: Nesting) -> None:
         self.function, self.last, self.work, self.nesting = function, last, work, nesting
         self.root = self.services = self
-        self.compile_call = compile_call
+        self.compile_call, self.calls_ahead = compile_call, False
         self.attempt = work.pace
         self.catalog, self.session = function.catalog, function.session
         self.access = Access(function.catalog, function.session.current_user)

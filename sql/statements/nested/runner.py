@@ -12,12 +12,12 @@ Invariants:
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
 from functools import cache
 
 import pyarrow as pa
 
-from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_refused_in_block, may_use_rows
+from dsdb.sql.bind.context.effects import ROW_STATEMENTS, catalog_change, check_read_only, is_refused_in_block, may_use_rows
 from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement, nested_statements
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.cursors.lazy_rows import open_with_effects
@@ -31,7 +31,7 @@ from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
-from dsdb.sql.ports.transactions import Isolation, RowLockedError, StatementRetryError
+from dsdb.sql.ports.transactions import Isolation, RowLockedError, StatementRetryError, Transaction
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import are_heavy, is_statement_heavy, mark_statement
 from dsdb.sql.routines.call_plans import CallPlan, DoPlan
@@ -41,10 +41,11 @@ from dsdb.sql.routines.security import check_unrestricted
 from dsdb.sql.routines.subtransactions import InnerSavepoint
 from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.context.catalog_moves import check_found
+from dsdb.sql.session.context.epochs import begin_epoch
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
 from dsdb.sql.session.context.port_failures import finish_error, to_sql_error
 from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables
-from dsdb.sql.session.state.attempt import PAUSE_COST
+from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting, OutOfStepError
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
 from dsdb.sql.statements.audit import note_failure, note_statement
@@ -56,7 +57,7 @@ from dsdb.sql.statements.transactions.block_attempts import RUNS_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN
 
-STATEMENT_WORK = 125
+STATEMENT_WORK = 60
 """The work of a statement, as `Pace` counts it."""
 PLANNING_WORK = 50
 """The work of finding or making the plan of an expression."""
@@ -65,6 +66,7 @@ LOOP_ROWS = (10, 50)
 
 _REPLAYED = (QueryPlan, ChannelPlan, CallPlan, DoPlan)
 """Plans whose only effects are writes of the transaction, recorded calls, and those of their own nested statements."""
+_NO_CONTEXT = nullcontext()
 _RunPlan = Callable[[Plan, Execution], Awaitable[Result]]
 """Replaces `Plan.run`."""
 
@@ -172,37 +174,49 @@ class NestedStatements:
         self, frame: Frame, statement: ParsedStatement, parameters: Sequence[Parameter], run: _RunPlan | None = None
     ) -> tuple[Result, pa.Table | None]:
         """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
-        execution, nesting = frame.execution, frame.nesting
-        session, root = execution.session, execution.root
-        if frame.store_rows is not None:
-            await frame.store_rows()
-        root.attempt.work += STATEMENT_WORK
-        if root.attempt.work >= PAUSE_COST:
-            await root.attempt.pause()
+        caller, nesting, planner = frame.execution, frame.nesting, self._planner
+        session, root, attempt = caller.session, caller.outermost or caller, caller.attempt
+        if (store_rows := frame.store_rows) is not None:
+            await store_rows()
+        attempt.work += STATEMENT_WORK
+        nesting.steps += 1
+        if attempt.work >= PAUSE_COST:
+            await attempt.pause()
         of_caller = session.inputs, session.next_runs, is_statement_heavy()
         session.inputs, session.next_runs = frame.inputs, ()
         try:
-            if isinstance(statement.tree, CALLS) and (call := await resolve_execute(root.services, session, statement, parameters)):
-                statement, parameters = call.statement, call.parameters
-            if isinstance(statement.tree, TransactionStatement) and await frame.set_transaction(statement.tree):
-                return Result("SET"), None
+            if isinstance(statement.tree, (CALLS, TransactionStatement)):
+                nesting.check_alone()
+                if isinstance(statement.tree, TransactionStatement) and await frame.set_transaction(statement.tree):
+                    return Result("SET"), None
+                if isinstance(statement.tree, CALLS) and (call := await resolve_execute(root.services, session, statement, parameters)):
+                    statement, parameters = call.statement, call.parameters
             nesting.has_just_begun = False
-            _check_allowed(statement, frame)
+            if session.epoch.catalog is not root.catalog:
+                begin_epoch(session, statement, root.catalog, root.services)
+            cached = planner.known_plan(session, statement, parameters, root.catalog)
+            if cached is None or not cached.is_plain_read:
+                _check_allowed(statement, frame)
             if not nesting.has_left_catalog and (root.is_in_block or not commits_with_catalog(root)):
                 await leave_catalog(root, nesting)
-            cached = self._planner.known_plan(session, statement, parameters, root.catalog)
-            cached = cached or await self._planner.plan_in_thread(session, statement, parameters, root.catalog)
-            await _prepare_transaction(statement, cached, frame)
-            if not frame.is_volatile or root.txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
-                return await _run_once(statement, cached, parameters, frame, run)
-            return await _run_at_new_snapshot(statement, cached, parameters, frame, run, self._planner)
+            cached = cached or await planner.plan_in_thread(session, statement, parameters, root.catalog)
+            if nesting.reader is not None and (not cached.is_plain_read or nesting.steps > nesting.steps_max):
+                raise OutOfStepError
+            is_volatile = frame.call.routine.volatility == "v"
+            if not is_volatile and not cached.is_plain_read:
+                _check_only_reads(statement, cached.plan)
+            await _prepare_transaction(statement, cached.plan, root, nesting)
+            txn = root.whole_txn if is_volatile and not session.reads_past else caller.txn
+            if not is_volatile or txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
+                return await _run_once(statement, cached, parameters, frame, run, txn)
+            return await _run_at_new_snapshot(statement, cached, parameters, frame, run, txn, planner)
         except RowLockedError as error:
-            raise to_sql_error(error, root.catalog, execution.access) from error
+            raise to_sql_error(error, root.catalog, caller.access) from error
         except SqlError as error:
             error.position = None
-            finish_error(error, root.catalog, execution.access)
+            finish_error(error, root.catalog, caller.access)
             if root.services.audit is not None and root.services.audit.is_on and not root.is_replay and error.context is None:
-                note_failure(root.services.audit, execution, statement, error)
+                note_failure(root.services.audit, caller, statement, error)
             raise
         finally:
             session.inputs, session.next_runs = of_caller[:2]
@@ -255,12 +269,9 @@ def _check_only_reads(statement: ParsedStatement, plan: Plan) -> None:
     raise FeatureNotSupportedError(f"{what} is not allowed in a non-volatile function")
 
 
-async def _prepare_transaction(statement: ParsedStatement, cached: CachedPlan, frame: Frame) -> None:
+async def _prepare_transaction(statement: ParsedStatement, plan: Plan, root: Execution, nesting: Nesting) -> None:
     """Make the transaction ready for a statement.  Raises BlockNeededError if there must be a block, and there is none."""
-    nesting, root, plan = frame.nesting, frame.execution.root, cached.plan
     session, transaction = root.session, root.session.transaction
-    if not frame.is_volatile:
-        _check_only_reads(statement, plan)
     if session.reads_past and plan.is_writing:
         raise ReadOnlyTransactionError("cannot change rows in a statement AS OF SYSTEM TIME")
     reads_after_locks = session.locks.is_newer_than_reads and nesting.has_left_catalog and may_use_rows(statement)
@@ -292,65 +303,73 @@ async def _run_at_new_snapshot(
     parameters: Sequence[Parameter],
     frame: Frame,
     run: _RunPlan | None,
+    txn: Transaction,
     planner: StatementPlanner,
 ) -> tuple[Result, pa.Table | None]:
     """Under READ COMMITTED: run a statement at a new snapshot, and again if a row or one of its tables changes under it."""
-    root = frame.execution.root
-    session, catalogs = root.session, root.services.catalogs
+    caller, nesting = frame.execution, frame.nesting
+    root, session, catalogs = caller.outermost or caller, caller.session, caller.services.catalogs
     if not root.is_in_block and cached.tables and not session.reads_past:
         # Only a block checks its catalogue again after reads at later timestamps.
         raise BlockNeededError
-    frame.nesting.has_newer_reads = True
-    savepoint, notices, runs = InnerSavepoint(frame.execution), len(root.attempt.notices), 0
+    nesting.has_newer_reads, notices, runs = True, len(root.attempt.notices), 0
     locks, tables = session.locks.changes, len(session.locks.of_transaction)
-
-    def is_behind() -> bool:
-        return bool(cached.tables) and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.attempt.held))
-
-    try:
-        while True:
-            runs += 1
-            try:
-                if is_behind():
-                    await check_same_tables(cached.tables, root)
-                with root.whole_txn.nested_statement():
-                    found = await _run_once(statement, cached, parameters, frame, run)
-                if is_behind():
-                    await check_same_tables(cached.tables, root)
-                return found
-            except (StatementRetryError, TableChangedError) as error:
-                # Only a new run of the outermost statement can undo locks of the session.
-                if runs == RUNS_MAX or locks != session.locks.changes:
-                    raise
+    while True:
+        runs, savepoint = runs + 1, None if cached.is_plain_read else InnerSavepoint(caller)
+        try:
+            if cached.tables and root.is_in_block and not catalogs.is_current(root.attempt.held):
+                await check_same_tables(cached.tables, root)
+            # Calls in lockstep have their snapshot already.
+            with txn.nested_statement() if nesting.reader is None else _NO_CONTEXT:
+                found = await _run_once(statement, cached, parameters, frame, run, txn)
+            if cached.tables and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.attempt.held)):
+                await check_same_tables(cached.tables, root)
+            return found
+        except (StatementRetryError, TableChangedError) as error:
+            # Only a new run of the outermost statement can undo locks of the session.
+            if runs == RUNS_MAX or locks != session.locks.changes or nesting.reader is not None:
+                raise
+            if savepoint is not None:
                 await savepoint.roll_back(keeps_locks=True)
-                del root.attempt.notices[notices:]
-                if isinstance(error, TableChangedError):
-                    await follow_catalog(frame.execution, tables)
-                    cached = await planner.plan_in_thread(session, statement, parameters, root.catalog)
-    finally:
-        savepoint.release()
+            del root.attempt.notices[notices:]
+            if isinstance(error, TableChangedError):
+                await follow_catalog(caller, tables)
+                cached = await planner.plan_in_thread(session, statement, parameters, root.catalog)
+        finally:
+            if savepoint is not None:
+                savepoint.release()
 
 
 async def _run_once(
-    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame, run: _RunPlan | None
+    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame, run: _RunPlan | None, txn: Transaction
 ) -> tuple[Result, pa.Table | None]:
     caller, nesting, plan = frame.execution, frame.nesting, cached.plan
-    root, session = caller.root, caller.session
-    execution, before = caller.for_nested(root.whole_txn if frame.is_volatile and not session.reads_past else caller.txn), root.catalog
-    execution.text, execution.tables, execution.plan = statement.text, cached.tables, plan
+    root, session = caller.outermost or caller, caller.session
+    before, locks = root.catalog, session.locks
+    execution = Execution(root.services, session, root.attempt, before, txn, caller.is_in_block, False, False, root.draft, root, caller)
+    execution.text, execution.tables, execution.plan, execution.reader = statement.text, cached.tables, plan, nesting.reader
     execution.parameters = cached.values(parameters, session.statement_values())
-    mark_statement(cached.is_long or are_heavy(list(map(value_of_parameter, parameters))))
-    check_found(root.attempt, cached.tables)
+    mark_statement(cached.is_long or (cached.may_be_heavy and are_heavy([*map(value_of_parameter, parameters)])))
+    if root.attempt.left:
+        check_found(root.attempt, cached.tables)
     nesting.tables |= cached.tables
     nesting.is_writing |= plan.is_writing
-    await enter_tables(cached, execution)
+    is_command, is_exclusive = (
+        type(statement.tree) not in ROW_STATEMENTS,
+        session.transaction is not None and session.transaction.exclusion is not None,
+    )
+    if is_command or is_exclusive or session.reads_past or session.epoch.catalog is not before or session.epoch.is_guarded:
+        await enter_tables(cached, execution)
+    else:
+        locks.of_transaction.update(cached.locks)
     reader, session.caller.reader = session.caller.reader, StatementReader(execution)
     formats = enter_formats(session.settings.formats)
     try:
-        with checked_reads(statement, execution):
+        with checked_reads(statement, execution) if is_command else _NO_CONTEXT:
             result = await (plan.run(execution) if run is None else run(plan, execution))
             found = None if result.batches is None else await table_of(result, execution)
-            await finish_statement(execution)
+            if not cached.is_plain_read or locks.claims:
+                await finish_statement(execution)
     finally:
         leave_formats(formats)
         session.caller.reader = reader

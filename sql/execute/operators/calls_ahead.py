@@ -1,0 +1,131 @@
+"""Calls users' functions for the next rows of a query in lockstep, so that their queries share requests (`batching`).
+
+Nobody knows beforehand whether a body only reads.  So the calls begin on trial.  If one fails, or is about to do more than a plain query,
+all are dropped, and the rows go one after another.  The dropped calls have had no effects.
+
+Invariants:
+- The consumer gets the rows one at a time, and a result only if no other nested statement has run since it was computed.
+- Under READ COMMITTED the calls of volatile functions share one fresh snapshot (rule 47), and run only a few statements in it.
+- A call that waits for its read leaves the session as the calling statement has it.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
+from typing import Any
+
+import msgspec
+
+from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
+from dsdb.sql.errors import SqlError, is_catchable
+from dsdb.sql.execute.operators.batching import BATCHED, RUNS_MAX, in_lockstep
+from dsdb.sql.execute.operators.run import Run
+from dsdb.sql.functions.formats import in_formats
+from dsdb.sql.ir.properties import is_awaited
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.scalars import Scalar, routine_of
+from dsdb.sql.plan.operators import PlannedQuery
+from dsdb.sql.ports.transactions import SpanScan
+from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_statement
+from dsdb.sql.session.locks.tables import TableChangedError
+from dsdb.sql.session.state.attempt import Nesting, OutOfStepError
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.table.table_rows import Row
+
+STEPS_PER_CALL_MAX = 32
+"""Statements and turns of loops for each call of a batch.  A function that polls a table must get to a new snapshot."""
+
+
+class SharedCalls(msgspec.Struct, eq=False):
+    """A step that only waits for functions in SQL and PL/pgSQL.  is_tried: no call has done more than to read yet."""
+
+    step: Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
+    is_volatile: bool
+    is_tried: bool = True
+
+
+def shared_calls(step: Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]], scalars: Sequence[Scalar]) -> SharedCalls | None:
+    """Return the step of some planned scalars as one whose calls may share requests; None if they cannot."""
+    calls = [routine_of(node) for node in own_nodes(*scalars) if isinstance(node, PlannedQuery) or is_awaited(node)]
+    routines = [call.routine for call in calls if call is not None]
+    if len(routines) < len(calls) or any(
+        each.language in UNTRUSTED_LANGUAGES or each.settings or each.is_security_definer for each in routines
+    ):
+        return None
+    # Volatile functions read at another snapshot than the others.
+    kinds = {each.volatility == "v" for each in routines}
+    return SharedCalls(step, *kinds) if len(kinds) == 1 else None
+
+
+class CallsAhead(msgspec.Struct, eq=False):
+    """The step for one batch.  found: the results of the next rows, the last first; steps: of the nesting when they were complete."""
+
+    calls: SharedCalls
+    rows: Sequence[Row]
+    run: Run
+    at: int = -1
+    found: list[Sequence[Row]] = []
+    steps: int = 0
+
+    async def next(self, wanted: int) -> Sequence[Row]:
+        """Return the step's result for the next row."""
+        calls, execution = self.calls, self.run.execution
+        self.at += 1
+        if self.found and (nesting := execution.attempt.nesting) is not None and nesting.steps != self.steps:
+            self.found, calls.is_tried = [], False
+        if not self.found and execution.calls_ahead and calls.is_tried and wanted > 1 and self.at + 1 < len(self.rows):
+            self.found = (await self._try(self.rows[self.at : self.at + min(wanted, RUNS_MAX)]))[::-1]
+            execution.calls_ahead = bool(self.found)
+        return self.found.pop() if self.found else await calls.step((self.rows[self.at],), self.run)
+
+    async def _try(self, rows: Sequence[Row]) -> list[Sequence[Row]]:
+        execution, reading, is_volatile = self.run.execution, self.run.fork(), self.calls.is_volatile
+        session, audit = execution.session, execution.services.audit
+        if session.reads_past or session.epoch.is_guarded or is_statement_heavy() or (audit is not None and audit.is_on):
+            return []
+        nesting = execution.attempt.nesting = execution.attempt.nesting or Nesting()
+        reading.reader = execution.whole_txn if is_volatile else execution.txn
+        nesting.reader, nesting.steps_max = _CallReader(session, nesting), nesting.steps + STEPS_PER_CALL_MAX * len(rows)
+        try:
+            with in_formats(session.settings.formats), execution.whole_txn.nested_statement() if is_volatile else nullcontext():
+                found = await in_lockstep([self._call(row) for row in rows], reading)
+        except (OutOfStepError, TableChangedError, SqlError) as error:
+            if isinstance(error, SqlError) and not is_catchable(error):
+                raise
+            self.calls.is_tried &= not isinstance(error, OutOfStepError)
+            mark_statement(False)
+            return []
+        finally:
+            nesting.reader = None
+        self.steps = nesting.steps
+        return found
+
+    async def _call(self, row: Row) -> Sequence[Row]:
+        found = await self.calls.step((row,), self.run)
+        if is_statement_heavy():
+            raise OutOfStepError  # the memory of large results counts only when the consumer has them
+        return found
+
+
+class _CallReader:
+    """Implements `Reader` for the statements of the calls."""
+
+    def __init__(self, session: SessionState, nesting: Nesting) -> None:
+        self._session, self._nesting = session, nesting
+        self._outer = nesting.depth, nesting.atomic, nesting.innermost, session.inputs, session.next_runs, session.caller.reader
+
+    def get(self, keys: Sequence[bytes]) -> Awaitable[Any]:
+        return self._read(BATCHED.get, keys)
+
+    def scan_many(self, scans: Sequence[SpanScan]) -> Awaitable[Any]:
+        return self._read(BATCHED.scan_many, scans)
+
+    async def _read(self, read: Callable[[Any], Any], items: object) -> Any:
+        if is_statement_heavy():
+            raise OutOfStepError
+        session, nesting = self._session, self._nesting
+        own = nesting.depth, nesting.atomic, nesting.innermost, session.inputs, session.next_runs, session.caller.reader
+        nesting.depth, nesting.atomic, nesting.innermost, session.inputs, session.next_runs, session.caller.reader = self._outer
+        try:
+            return await read(items)
+        finally:
+            nesting.depth, nesting.atomic, nesting.innermost, session.inputs, session.next_runs, session.caller.reader = own
