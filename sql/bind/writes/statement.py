@@ -10,9 +10,9 @@ from dsdb.sql.bind.writes.bound_write import Write, write_of
 from dsdb.sql.bind.writes.changes import bind_change, bind_merge
 from dsdb.sql.bind.writes.insert import bind_insert
 from dsdb.sql.bind.writes.target_table import TableBinder
-from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.ir.relational import Select, TableInput, ValuesList
+from dsdb.sql.ir.relational import Select, TableInput
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.writes import writes_in
@@ -37,15 +37,12 @@ def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBin
     return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
 
 
-def plain_write(query: WholeQuery) -> tuple[Write, list[Scalar], list[Scalar]] | None:
-    """Return a write with its scalars and those of RETURNING, if its source is one row of VALUES or a scan of its table; else None."""
+def plain_change(query: WholeQuery) -> tuple[Write, list[Scalar]] | None:
+    """Return an UPDATE or DELETE with its scalars, if its source is a scan of its table; else None."""
     tree, node = query.tree, query.modify
     if node is None or not isinstance(tree, Select) or tree.ctes or query.computed or node.write.table.is_view:
         return None
     write, source = write_of(node), node.source
-    if write.command == INSERT:
-        is_plain = isinstance(source, ValuesList) and not source.columns
-    else:
-        is_alone = len(query.sources) == 1 and len(source.columns) <= len(write.names)
-        is_plain = is_alone and isinstance(source, Select) and not source.where and isinstance(source.first, TableInput)
-    return (write, list(node.values), tree.values) if is_plain and not write.returns_versions else None
+    is_alone = len(query.sources) == 1 and len(source.columns) <= len(write.names) and not write.may_repeat_rows
+    is_scan = isinstance(source, Select) and not source.where and isinstance(source.first, TableInput)
+    return (write, list(node.values)) if write.command in (UPDATE, DELETE) and is_alone and is_scan else None

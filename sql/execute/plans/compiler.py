@@ -9,7 +9,7 @@ from dsdb.sql.execute.operators.partition_scans import compile_partition_scan
 from dsdb.sql.execute.operators.pipeline import Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.execute.operators.virtual_scans import compile_virtual_scan
-from dsdb.sql.execute.writes.mutate import compile_mutate
+from dsdb.sql.execute.writes.mutate import write_mutate
 from dsdb.sql.execute.writes.writing import compile_snapshot
 from dsdb.sql.plan import operators
 
@@ -22,6 +22,7 @@ WRITERS: dict[type[operators.Operator], Callable[[Any, Pipeline, Flow], None]] =
     operators.Limit: steps.write_limit,
     operators.NestedLoop: joins.write_nested_loop,
     operators.HashJoin: joins.write_hash_join,
+    operators.Mutate: write_mutate,
 }
 """The operators that pass rows on, and share a generated function."""
 PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = {
@@ -40,7 +41,6 @@ PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
     operators.With: sets.compile_with,
     operators.LockRows: locks.compile_lock_rows,
     operators.SkipLocked: candidates.compile_skip_locked,
-    operators.Mutate: compile_mutate,
     operators.Snapshot: compile_snapshot,
     operators.MergeJoin: joins.compile_merge_join,
     operators.Append: sets.compile_append,

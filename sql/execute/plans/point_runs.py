@@ -17,15 +17,22 @@ from typing import TypeAlias
 
 import trio
 
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.writes.statement import plain_change
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators.matching_rows import lock_matching
+from dsdb.sql.execute.operators.row_loops import positions_of
 from dsdb.sql.execute.operators.run import begin_run
-from dsdb.sql.execute.writes.keyed_writes import KeyedChange
+from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.writes.statement_end import run_queue
-from dsdb.sql.execute.writes.step_forms import Phase
+from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
+from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.plan.access.spans import KeyAccess, key_access
+from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.session.context.counts import count_changes
+from dsdb.sql.session.context.counts import ScanCounter, count_changes
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
@@ -40,11 +47,15 @@ Run: TypeAlias = tuple[Sequence[Datum], Sequence[bytes]]
 class PointRuns:
     """An UPDATE or DELETE whose runs may form batches."""
 
-    def __init__(self, change: KeyedChange) -> None:
-        before, self._store = change.steps.cut(Phase.STORE)
+    def __init__(self, compiled: CompiledWrite, steps: WriteSteps, access: KeyAccess) -> None:
+        write = compiled.write
+        before, self._store = steps.cut(Phase.STORE)
         self._compute = before.row_function()
-        self._change = change
-        self._target = change.write.target
+        self._compiled, self._target, self._deletes = compiled, write.target, write.deletes
+        self._keys_of = access.key_finder()
+        self._filters = [compile_scalar(condition, positions_of(write.names)) for condition in access.residual]
+        """The conditions that the keys do not decide."""
+        self._counter = ScanCounter(write.table, [write.table.primary])
 
     async def run(self, part: Sequence[Sequence[Datum]], execution: Execution) -> tuple[int, int]:
         """Run for some lists of parameters.  Return how many of the first ones have run, and the number of rows that they have changed.
@@ -52,19 +63,18 @@ class PointRuns:
         Raises PortErrors.
         """
         runs: list[Run] = []
-        keys_of = self._change.keys
         with suppress(SqlError):
             for parameters in part:
-                runs.append((parameters, keys_of(parameters)))
+                runs.append((parameters, self._keys_of(parameters)))
         keys = [key for _, named in runs for key in named]
         stored: dict[bytes, bytes | None] = dict.fromkeys(keys)
         if execution.is_weak:
-            strength = execution.write_strength(deletes=self._change.deletes)
+            strength = execution.write_strength(deletes=self._deletes)
             stored.update(await lock_matching(execution, list(stored), partial(self._matching, runs), strength))
         else:
-            stored.update(zip(keys, await execution.get_for_update(keys, deletes=self._change.deletes)))
+            stored.update(zip(keys, await execution.get_for_update(keys, deletes=self._deletes)))
         txn, done, count = execution.txn, 0, 0
-        writing = Writing(self._change.write.writer, None, begin_run(execution), execution, self._change.positions)
+        writing = Writing(self._compiled.write.writer, None, begin_run(execution), execution, self._compiled.positions)
         while done < len(runs):
             await trio.lowlevel.checkpoint()
             mark, execution.queue = txn.savepoint(), None
@@ -83,13 +93,13 @@ class PointRuns:
             if len(stored) < len(keys):
                 # Later slices may name the same rows.
                 stored.update(zip(changed, await txn.get(changed)))
-        self._change.counter.note(execution, done, count)
-        count_changes(execution, self._target.table, count, deleted=count if self._change.deletes else 0)
+        self._counter.note(execution, done, count)
+        count_changes(execution, self._target.table, count, deleted=count if self._deletes else 0)
         return done, count
 
     async def _matching(self, runs: Sequence[Run], stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
         """Return the stored rows that satisfy the conditions of some run, or make them fail.  No run changes any other."""
-        decode, filters, missed = self._target.rows.decode, self._change.filters, set(stored)
+        decode, filters, missed = self._target.rows.decode, self._filters, set(stored)
         for part in slices(runs, len(self._target.table.columns)) if filters else ():
             for parameters, keys in part:
                 for key in missed.intersection(keys):
@@ -103,7 +113,7 @@ class PointRuns:
 
     def _evaluate(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None]) -> tuple[int, list[Row], list[Row], list[bytes]]:
         """Evaluate the first runs as one slice.  Return their number, the old and the new rows, and their keys.  Raises SqlErrors."""
-        decode, filters, deletes = self._target.rows.decode, self._change.filters, self._change.deletes
+        decode, filters, deletes = self._target.rows.decode, self._filters, self._deletes
         has_parents = bool(self._target.table.foreign_keys)
         olds, news = list[Row](), list[Row]()
         changed: dict[bytes, Row | None] = {}
@@ -122,3 +132,15 @@ class PointRuns:
             if now() > until:
                 break
         return count, olds, news, list(changed)
+
+
+def point_runs(query: WholeQuery) -> PointRuns | None:
+    """Compile a bound statement, if its runs can form batches.  A tree of operators would hold only for some values of the parameters."""
+    if (plain := plain_change(query)) is None:
+        return None
+    (write, scalars), conditions = plain, query.sources[0].conditions()
+    if write.triggers is not None or not all(map(is_immediate, [*scalars, *conditions])):
+        return None
+    access, compiled = key_access(write.table, conditions, query.sources[0].positions), CompiledWrite(write, scalars, compile_operator)
+    steps = compiled.steps(write.actions[0], compiled.columns)
+    return PointRuns(compiled, steps, access) if access.is_point and all(step.joins_runs for step in steps.steps) else None

@@ -7,10 +7,9 @@ import pyarrow as pa
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.policies import INSERT
-from dsdb.sql.execute.operators.run import begin_run, collect
-from dsdb.sql.execute.plans.point_runs import PointRuns
+from dsdb.sql.execute.operators.run import ALL, begin_run, collect
+from dsdb.sql.execute.plans.point_runs import PointRuns, point_runs
 from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.execute.writes.keyed_writes import KeyedChange, keyed_write
 from dsdb.sql.execute.writes.source_rows import SENT_ROWS
 from dsdb.sql.execute.writes.writing import writes_of
 from dsdb.sql.session.context.execution import Execution
@@ -30,27 +29,19 @@ class WritePlan(QueryPlan):
         self.command = "SELECT" if self.write is None else "INSERT 0" if self.write.command == INSERT else self.write.command.upper()
         """The command tag without its number."""
         self._is_returning = self.write is None or self.write.is_returning
-        self.keyed = keyed_write(query)
-        """The whole statement, if it needs no operators."""
 
     @cached_property
     def point_runs(self) -> PointRuns | None:
         """Runs the statement for a batch of parameter lists, if it allows that."""
-        change = self.keyed
-        is_possible = isinstance(change, KeyedChange) and change.triggers is None and all(step.joins_runs for step in change.steps.steps)
-        return PointRuns(change) if is_possible and isinstance(change, KeyedChange) else None
+        return point_runs(self.query)
 
     async def run(self, execution: Execution) -> Result:
         """Perform all writes."""
         if self._needs_values:
             await self.fetch_values(execution)
-        if self.keyed is not None:
-            count, rows = await self.keyed.run(execution)
-        else:
-            tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
-            assert tree.by_rows is not None, "only the row executor writes"
-            rows = await collect(tree.by_rows, run)
-            count = len(rows) if self.write is None else writes_of(run).row_count
+        tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
+        rows = await (collect(tree.whole, run) if tree.short is None else tree.short(run, ALL))
+        count = len(rows) if self.write is None else writes_of(run).row_count
         if not self._is_returning:
             return Result(f"{self.command} {count}", row_count=count)
         return Result(f"{self.command} {count}", columns=self.columns, rows=rows if self.columns else [()] * count, row_count=count)
@@ -60,7 +51,6 @@ class WritePlan(QueryPlan):
         if self._needs_values:
             await self.fetch_values(execution)
         tree, run = await self.tree(execution), begin_run(execution)
-        assert tree.by_rows is not None, "only the row executor writes"
         run.shared[SENT_ROWS] = rows
-        await collect(tree.by_rows, run)
+        await (collect(tree.whole, run) if tree.short is None else tree.short(run, ALL))
         return writes_of(run).row_count

@@ -26,7 +26,8 @@ from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
 from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
+from dsdb.sql.execute.operators.pipeline import Batch, Flow, Pipeline
+from dsdb.sql.execute.operators.run import ALL, Run, with_counted
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
 from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
@@ -38,7 +39,6 @@ from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing, writes_of
 from dsdb.sql.plan.operators import Mutate
 from dsdb.sql.plan.tree.scalars import is_immediate
-from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.column_changes import table_batch
@@ -51,21 +51,32 @@ class _Action(NamedTuple):
     command: str
     condition: Condition
     steps: WriteSteps
+    is_noted: bool
+    """Whether the statement may meet its rows again."""
 
 
-class _Mutating(Writing, eq=False, kw_only=True):
+class _Mutating(Writing, eq=False):
     """One run of the operator."""
 
-    returned: HeldRows[Row]
-    held: HeldRows[Row]
+    returned: list[Row] = msgspec.field(default_factory=list)
+    held: list[Row] = msgspec.field(default_factory=list)
     """Of a write that stores all its changes together: the rows of its source."""
     proposed: list[Row] = msgspec.field(default_factory=list)
     """Rows that ON CONFLICT has yet to decide on."""
 
+    def give_back(self, rows: Sequence[Row]) -> None:
+        """Keep rows for RETURNING.  Raises OutOfMemoryError."""
+        if len(rows) == 1 and not self.returned:
+            self.returned += rows
+        else:
+            self.returned = with_counted(self.returned, rows, "the written rows need")
 
-def compile_mutate(mutate: Mutate, compile_: Compile) -> Producer:
-    """Compile a write."""
-    return _Mutation(mutate, compile_).produce
+
+def write_mutate(mutate: Mutate, pipeline: Pipeline, flow: Flow) -> None:
+    """Write the call of a write, and the code that gives its rows if it has RETURNING."""
+    rows = pipeline.source.assign(f"await {pipeline.bind(_Mutation(mutate, pipeline.compile).run, 'mutate')}(run)", "rows")
+    with pipeline.block(f"if {rows}"):
+        pipeline.give(Batch(rows, mutate.columns), flow, is_short=False)
 
 
 def _leaves_rows_alone(mutate: Mutate) -> bool:
@@ -82,40 +93,47 @@ class _Mutation:
         compiled = CompiledWrite(write, mutate.scalars, compile_, shares_table=mutate.shares_table, calls_volatile=mutate.calls_volatile)
         self._triggers, self._positions, self._columns = compiled.triggers, compiled.positions, compiled.columns
         given = self._source.columns
-        self._actions = [_Action(each.command, compiled.condition(each, given), compiled.steps(each, given)) for each in write.actions]
+        may_meet = (write.may_repeat_rows or mutate.shares_table) and not write.table.is_view
+        self._actions = [
+            _Action(each.command, compiled.condition(each, given), compiled.steps(each, given), may_meet and each.command != INSERT)
+            for each in write.actions
+        ]
         self._conflict: OnConflict | RoutedConflict | None = None
         if write.conflict is not None:
             insert = self._actions[0].steps
             self._conflict = OnConflict(mutate, compiled, insert) if compiled.leaves is None else RoutedConflict(compiled.leaves, insert)
         parts: list[WriteSteps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
         parts += [] if self._conflict is None else [self._conflict]
+        for steps in [action.steps for action in self._actions] if self._conflict is None else self._conflict.row_steps:
+            steps.compile()
         self._has_columns = bool(given) and not write.returns_versions and all(part.has_columns for part in parts)
         self._is_row_by_row = any(part.is_row_by_row for part in parts)
         self._is_at_once = any(action.command == UPDATE for action in write.actions) and write.writer.moves_keys(self._positions)
         self._only_inserts = write.command == INSERT and write.conflict is None
         self._width = len(write.names)
+        self._reads_first = mutate.has_siblings or not self._only_inserts
 
-    async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
-        """Perform the write, and give the written rows if it has RETURNING."""
+    async def run(self, run: Run) -> list[Row]:
+        """Perform the write, and return the written rows if it has RETURNING."""
         write, execution, statement = self._write, run.execution, writes_of(run)
-        reads_first = self._mutate.has_siblings or not self._only_inserts
-        returned: HeldRows[Row] = HeldRows("the written rows need")
-        held: HeldRows[Row] = HeldRows("the rows to change need")
-        writing = _Mutating(write.writer, self._triggers, run, statement, self._positions, reads_first, returned=returned, held=held)
-        if self._triggers is not None:
+        writing = _Mutating(write.writer, self._triggers, run, statement, self._positions, self._reads_first)
+        if self._triggers is not None and self._triggers.before_statement:
             await self._triggers.begin(execution)
         if self._conflict is not None and execution.next_parameters:
             await self._conflict.lock_ahead(execution)
         if self._mutate.calls_volatile:
             with writing.seen_by_functions():
                 await self._take_source(writing)
+        elif self._source.tuples is not None:
+            await self._by_rows(await self._source.tuples(run, ALL), writing)
         else:
             await self._take_source(writing)
-        await self._store(writing)
+        if writing.proposed or writing.new_keys:
+            await self._store(writing)
         await writing.finish()
         if write.is_statement:
             statement.row_count = writing.count
-        return await give(returned, run, consume, wanted) if returned else wanted
+        return writing.returned
 
     async def _take_source(self, writing: _Mutating) -> None:
         """Give all rows of the source to one form of the steps."""
@@ -151,29 +169,23 @@ class _Mutation:
     # ---- Rows ----
 
     async def _by_rows(self, rows: Sequence[Row], writing: _Mutating) -> None:
-        for part in slices(rows, self._width) if rows else ():
-            if self._is_at_once:
-                writing.held.take(part)
-            if not self._is_row_by_row:
-                await self._choose(part, writing)
-                continue
-            for row in part:
-                await self._choose((row,), writing)
+        if self._is_at_once and len(rows) > 1:
+            writing.held = with_counted(writing.held, rows, "the rows to change need")
+        part: Sequence[Row]
+        for part in zip(rows) if self._is_row_by_row or len(rows) < 2 else slices(rows, self._width):
+            if self._conflict is not None:
+                writing.proposed += await self._conflict.propose.rows((), part, writing)
+            left = part
+            for action in self._actions if self._conflict is None else ():
+                taken, left = (left, ()) if action.condition.is_true else await action.condition.split(left, writing.run)
+                if taken and action.command != NOTHING:
+                    await self._act(action, taken, writing)
+            writing.source_rows += len(part)
+            if self._is_row_by_row:
                 if writing.proposed:
                     await self._store(writing)
                 if writing.run.meter.spend(ROW_BY_ROW_COST):
                     await writing.run.pause()
-
-    async def _choose(self, rows: Sequence[Row], writing: _Mutating) -> None:
-        if self._conflict is not None:
-            writing.proposed += await self._conflict.propose.rows((), rows, writing)
-        else:
-            left = rows
-            for action in self._actions:
-                taken, left = await action.condition.split(left, writing.run)
-                if taken and action.command != NOTHING:
-                    await self._act(action, taken, writing)
-        writing.source_rows += len(rows)
 
     async def _changing(self, rows: Sequence[Row], run: Run) -> Sequence[Row]:
         """Return the rows that get an UPDATE or a DELETE."""
@@ -185,17 +197,18 @@ class _Mutation:
 
     async def _act(self, action: _Action, rows: Sequence[Row], writing: _Mutating) -> None:
         write, width = self._write, self._width
-        is_noted = action.command != INSERT and (write.may_repeat_rows or self._mutate.shares_table) and not write.table.is_view
-        if is_noted and not (rows := self._untouched(rows, writes_of(writing.run).touched)):
+        if action.is_noted and not (rows := self._untouched(rows, writes_of(writing.run).touched)):
             return
-        made = await action.steps.rows(() if action.command == INSERT else [row[:width] for row in rows], rows, writing)
-        if is_noted and not made:
+        is_joined = len(rows[0]) > width and write.command != INSERT
+        olds = () if action.command == INSERT else [row[:width] for row in rows] if is_joined else rows
+        made = await action.steps.rows(olds, rows, writing)
+        if action.is_noted and not made:
             writes_of(writing.run).touched.discard(write.key_of(rows[0]))
         if write.is_returning:
-            found = made if write.command == INSERT else [new[:width] + row[width:] for new, row in zip(made, rows)]
+            found = [new[:width] + row[width:] for new, row in zip(made, rows)] if is_joined else made
             if write.returns_versions:
                 found = [new + write.versions(action.command, row, new) for new, row in zip(found, rows)]
-            writing.returned.take(found)
+            writing.give_back(found)
 
     def _untouched(self, rows: Sequence[Row], touched: set[bytes]) -> list[Row]:
         """Return the rows that the statement has not changed yet, and note them.  Raises CardinalityViolationError."""
@@ -215,7 +228,7 @@ class _Mutation:
             proposed, writing.proposed = writing.proposed, []
             written = await self._conflict.write(proposed, writing)
             if self._write.is_returning:
-                writing.returned.take(written)
+                writing.give_back(written)
         else:
             await writing.store()
         if writing.new_keys:
@@ -248,7 +261,7 @@ class _Mutation:
             arrays = [*made.columns[:width], *rows.columns[width : len(columns)]]
             async with aclosing(row_parts(pa.table(arrays, names=[each.name for each in columns]), columns)) as parts:
                 async for part in parts:
-                    writing.returned.take(part)
+                    writing.give_back(part)
 
     async def _first_of_each_row(self, found: pa.Table, writing: Writing) -> npt.NDArray[np.int32] | None:
         """Return action 0 for the rows of a join that have a row of the table for the first time; None if all do."""
@@ -286,7 +299,7 @@ class _Mutation:
 
     async def _upsert_columns(self, found: pa.Table, conflict: OnConflict, writing: _Mutating) -> None:
         try:
-            await ManyUpserts(conflict, writing).write(found, writing.returned.take)
+            await ManyUpserts(conflict, writing).write(found, writing.give_back)
         except MovedKeyError as moved:
             async with aclosing(moved.parts) as parts:
                 async for writing.proposed in parts:

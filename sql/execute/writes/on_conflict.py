@@ -71,6 +71,8 @@ class OnConflict:
         both = [*compiled.columns, *[ResultColumn(name, each.type) for name, each in zip(excluded, compiled.columns)]]
         self.update = None if update is None else compiled.steps(update, both)
         self.condition = compiled.condition(update or write.actions[0], both)
+        self.row_steps = [self.propose, *filter(None, [self.update])]
+        """Those that most runs take."""
         self.is_row_by_row = self.update is not None and self.update.is_row_by_row
         # The column form updates rows in the order of one arbiter's keys, which a sequence would show.
         is_in_any_order = update is None or (len(self.arbiters) == 1 and not update.numbered)

@@ -26,6 +26,7 @@ class RoutedConflict:
     def __init__(self, leaves: Leaves[CompiledWrite], insert: WriteSteps) -> None:
         self._leaves = leaves
         self.propose, rest = insert.cut(Phase.COMPLETE)
+        self.row_steps = [self.propose]
         self.is_row_by_row = rest.is_row_by_row
         self._known: WeakKeyDictionary[Leaf[CompiledWrite], OnConflict] = WeakKeyDictionary()
 

@@ -34,7 +34,7 @@ from dsdb.sql.execute.writes.key_groups import KeySorter
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate
 from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.resources.memory_budget import size_of_rows
-from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
@@ -67,11 +67,16 @@ class SourceRows:
         self.columns = tuple(map(ResultColumn, mutate.source.columns, mutate.source_types))
         self._trials = Trials(source, compile_) if isinstance(source, Adaptive) else None
         self._in_engine = source.in_engine if isinstance(source, Adaptive) else source if isinstance(source, EngineQuery) else None
-        self._by_rows = None if self._in_engine else compile_(source)
+        is_keyed = mutate.locking is Locking.NONE and mutate.write.command != INSERT and not mutate.write.table.is_view
+        self.tuples = compile_.rows(source) if is_keyed or (mutate.is_listed and not source.columns) else None
+        """Returns the rows, if they are in memory anyway: those that a scan by keys has locked, or the one row of an INSERT."""
+        self._by_rows = None if self._in_engine or self.tuples else compile_(source)
 
     async def read(self, run: Run) -> Found:
         """Return all rows.  Raises SqlErrors, PortError."""
         write, locking, txn = self._mutate.write, self._mutate.locking, run.execution.txn
+        if self.tuples is not None:
+            return await self.tuples(run, ALL)
         if write.is_statement and (sent := run.shared.get(SENT_ROWS)) is not None:
             return sent
         if locking is not Locking.BEFORE_RECORDING:
@@ -118,27 +123,31 @@ class SourceRows:
         read_ts, strength = await execution.txn.read_timestamp(), execution.write_strength(deletes=write.deletes)
         if len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX:
             await lock_in_order(self._keys(found, run), strength, execution)
-        elif keys := [key async for part in self._keys(found, run) for key in part]:
-            await execution.lock(keys, strength=strength)
+        else:
+            is_few = not isinstance(found, pa.Table) and len(found) <= SLICE_ROWS_MAX
+            keys = await self._keys_of(found, run) if is_few else [key async for part in self._keys(found, run) for key in part]
+            if keys:
+                await execution.lock(keys, strength=strength)
         return await execution.txn.read_timestamp() != read_ts
 
+    async def _keys_of(self, rows: Sequence[Row], run: Run) -> list[bytes]:
+        """Return the keys of the table's rows among some found ones.  Below SERIALIZABLE, only those that the write will change."""
+        key_of, first = self._mutate.write.key_of, self._mutate.write.target.rows.key_positions[0]
+        if self._changing is not None and run.execution.is_weak:
+            rows = await self._changing(rows, run)
+        return [key_of(row) for row in rows if row[first] is not None]
+
     async def _keys(self, found: Found, run: Run) -> AsyncGenerator[list[bytes], None]:
-        """Yield the keys of the table's rows among the found ones.  Below SERIALIZABLE, only those that the write will change."""
-        write, changing = self._mutate.write, self._changing if run.execution.is_weak else None
-        rows, key_of = write.target.rows, write.key_of
-
-        async def keys_of(part: Sequence[Row]) -> list[bytes]:
-            part = part if changing is None else await changing(part, run)
-            return [key_of(row) for row in part if row[rows.key_positions[0]] is not None]
-
+        """Do the same for any number of rows, in parts."""
+        write, rows = self._mutate.write, self._mutate.write.target.rows
         if not isinstance(found, pa.Table):
             for part in slices(found, len(rows.key_positions)):
-                yield await keys_of(part)
+                yield await self._keys_of(part, run)
                 await pause(part)
-        elif changing is not None or write.partitions is not None:
+        elif (self._changing is not None and run.execution.is_weak) or write.partitions is not None:
             async with aclosing(row_parts(found, self.columns)) as parts:
                 async for some in parts:
-                    yield await keys_of(some)
+                    yield await self._keys_of(some, run)
         else:
             for batch in found.select(rows.key_positions).to_batches(max_chunksize=CHECKED_KEYS_MAX):
                 yield rows.keys_of(batch.filter(batch.column(0).is_valid()).columns)

@@ -28,7 +28,6 @@ from dsdb.sql.execute.operators.long_values import long_values_test
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.writes.column_values import ColumnValues
-from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.ir.relational import own_nodes
@@ -169,6 +168,10 @@ class WriteSteps:
         """Runs the row forms for one slice, or for one row if `is_row_by_row`.  See `WriteStep.rows`."""
         return self._compiled(self.steps, is_heavy=False)
 
+    def compile(self) -> RowStep:
+        """Generate `rows` now, with the rest of a plan."""
+        return self.rows
+
     @cached_property
     def _heavy_rows(self) -> RowStep:
         return self._compiled(self.steps, is_heavy=True)
@@ -222,13 +225,13 @@ class WriteSteps:
 
 
 class Scalars:
-    """Scalars of a statement over rows with some columns, in both forms.  compile_: None if none of them must wait."""
+    """Scalars of a statement over rows with some columns, in both forms."""
 
-    def __init__(self, scalars: Sequence[Scalar], columns: Sequence[ResultColumn], compile_: Compile | None) -> None:
+    def __init__(self, scalars: Sequence[Scalar], columns: Sequence[ResultColumn], compile_: Compile) -> None:
         self.nodes, self._columns, self._compile = scalars, columns, compile_
         self.positions = positions_of([each.name for each in columns])
-        self.are_immediate = compile_ is None or all(map(is_immediate, scalars))
-        computed = [] if compile_ is None else [node for node in own_nodes(*scalars) if node.operands]
+        self.are_immediate = all(map(is_immediate, scalars))
+        computed = [node for node in own_nodes(*scalars) if node.operands]
         self.may_be_heavy = bool(computed)
         """Whether they need a thread if the statement has large values."""
         self.are_quick = self.are_immediate and len(computed) <= QUICK_NODES_MAX
@@ -239,11 +242,11 @@ class Scalars:
     @cached_property
     def of_rows(self) -> Step:
         """Returns their values for each of some rows."""
-        return projecting(self.nodes, [each.name for each in self._columns], self._compile or no_query)
+        return projecting(self.nodes, [each.name for each in self._columns], self._compile)
 
     @cached_property
     def _values(self) -> ColumnValues:
-        return ColumnValues(self.nodes, self._columns, self._compile or no_query)
+        return ColumnValues(self.nodes, self._columns, self._compile)
 
     async def of_batch(self, batch: Batch, writing: Writing) -> list[pa.Array]:
         """Return an array for each scalar."""
@@ -256,7 +259,7 @@ class Condition:
     """WHEN of MERGE, or WHERE of ON CONFLICT, in both forms.  truth: None if all rows satisfy it."""
 
     def __init__(self, truth: Scalars | None) -> None:
-        self._truth = truth
+        self._truth, self.is_true = truth, truth is None
 
     async def split(self, rows: Rows, run: Run) -> tuple[Rows, Rows]:
         """Return the rows that satisfy it, and the others."""

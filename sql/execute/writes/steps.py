@@ -1,6 +1,6 @@
 """The one list of steps that every written row takes, built once for a table and a statement.
 
-    operators (`mutate`), keys (`keyed_writes`),    ┌─ row forms, as generated code ───────▶ `TableWriter`
+    operators (`mutate`), batches (`point_runs`),   ┌─ row forms, as generated code ───────▶ `TableWriter`
     COPY and new tables (`plans.loads`),          ──┤
     actions of foreign keys (`foreign_keys`)        └─ column forms, over Arrow batches ───▶ `bulk_changes`
 
@@ -54,11 +54,11 @@ PENDING_BYTES_MAX = 2 << 20
 class CompiledWrite:
     """The context that the actions of a write share.
 
-    scalars: those that it refers to by number; compile_: None if none of them must wait; shares_table, calls_volatile: as of `Mutate`.
+    scalars: those that it refers to by number; shares_table, calls_volatile: as of `Mutate`.
     """
 
     def __init__(
-        self, write: Write, scalars: Sequence[Scalar], compile_: Compile | None, *, shares_table: bool = False, calls_volatile: bool = False
+        self, write: Write, scalars: Sequence[Scalar], compile_: Compile, *, shares_table: bool = False, calls_volatile: bool = False
     ) -> None:
         self.write, self._scalars, self._compile = write, scalars, compile_
         self._shares_table, self._calls_volatile = shares_table, calls_volatile

@@ -25,7 +25,7 @@ from dsdb.sql.execute.operators.run import Consumer, Producer, Run
 from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.plan.operators import Snapshot
-from dsdb.sql.ports.transactions import LockStrength
+from dsdb.sql.ports.transactions import LockStrength, Transaction
 from dsdb.sql.session.context.counts import count_changes, note_changed
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.partitions.levels import Numbers
@@ -192,18 +192,16 @@ class Writing(msgspec.Struct, eq=False):
                     )
 
 
-class StatementWrites:
+class StatementWrites(msgspec.Struct, eq=False):
     """The writes of one run of a statement.  Implements `WritingStatement`."""
 
-    __slots__ = ("_execution", "is_in_block", "row_count", "touched", "txn")
-
-    def __init__(self, execution: Execution) -> None:
-        self._execution = execution
-        self.txn, self.is_in_block = execution.txn, execution.is_in_block
-        self.row_count = 0
-        """Rows that the statement itself has changed, without those of its WITH."""
-        self.touched: set[bytes] = set()
-        """Old and new primary keys of the changed rows, as far as a write may meet them again."""
+    _execution: Execution
+    txn: Transaction
+    is_in_block: bool
+    row_count: int = 0
+    """Rows that the statement itself has changed, without those of its WITH."""
+    touched: set[bytes] = set()
+    """Old and new primary keys of the changed rows, as far as a write may meet them again."""
 
     @property
     def changed_keys(self) -> ChangedKeys:
@@ -238,7 +236,7 @@ def writes_of(run: Run) -> StatementWrites:
     """Return the writes of a run's statement."""
     writes: StatementWrites | None = run.shared.get(StatementWrites)
     if writes is None:
-        writes = run.shared[StatementWrites] = StatementWrites(run.execution)
+        writes = run.shared[StatementWrites] = StatementWrites(run.execution, run.execution.txn, run.execution.is_in_block)
     return writes
 
 
