@@ -150,7 +150,7 @@ class TableRows:
 
         define: does the same by `key_of`.  It gets the uncommon cases: NULL, invalid values, long keys and buckets.
         """
-        return define if self.buckets is not None else self.key_codec.row_encoder(define, KEY_BYTES_MAX, self.prefix, *positions)
+        return define if self.buckets is not None else self.key_codec.row_encoder(positions, self.prefix, KEY_BYTES_MAX, define)
 
     @cached_property
     def key(self) -> Callable[[Sequence[Datum]], bytes]:

@@ -19,7 +19,7 @@ import functools
 import struct
 from collections.abc import Callable, Sequence
 from itertools import groupby
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 import pyarrow as pa
@@ -31,29 +31,14 @@ from dsdb.storage.encoding.composite_keys import part_decoder, part_encoder
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, datums_to_arrow
 from dsdb.storage.errors import KeyFormatError, ValueRangeError
 from dsdb.storage.keys import Span, prefix_end
+from dsdb.storage.python_source import Source
 
 NULL_FIRST, PRESENT, NULL_LAST = b"\x01", b"\x02", b"\x03"
 _PACKED_KINDS = frozenset({*key_parts.INTEGER_BOUNDS, Kind.FLOAT})
 _STRUCT_LETTERS = {1: "B", 4: "I", 8: "Q"}
 _BOOL_BYTES = {False: 0, True: 1}
-_ENCODER = """
-def made(values, prefix=b""):
-    try:
-        [{names}] = values
-        return prefix + {term}
-    except refusals:
-        return define(values, prefix)
-"""
-_ROW_ENCODER = """
-def made(define, bytes_max, prefix, {names}):
-    def key_of_row(row):
-        try:
-            key = prefix + {term}
-        except refusals:
-            return define(row)
-        return key if len(key) <= bytes_max else define(row)
-    return key_of_row
-"""
+
+T = TypeVar("T")
 
 
 class KeyColumn(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -116,20 +101,14 @@ class KeyCodec:
                 terms += [f"{PRESENT!r} + {_body(column, operand, bind)}" for column, operand in pairs]
         return " + ".join(terms) or 'b""'
 
-    def _compiled(self, source: str, operands: Sequence[str], **scope: object) -> Callable[..., Any]:
-        """Return the function `made` of a source, in which `{term}` stands for the bytes of some operands."""
-
-        def bind(value: object) -> str:
-            scope[name := f"g{len(scope)}"] = value
-            return name
-
-        scope["refusals"] = key_parts.REFUSALS
-        exec(source.replace("{term}", self.term(operands, bind)), scope)
-        return cast(Callable[..., Any], scope["made"])
-
     def _compile_encoder(self, count: int, define: Callable[[Sequence[Datum], bytes], bytes]) -> Callable[..., bytes]:
-        names = [f"v{at}" for at in range(count)]
-        return self._compiled(_ENCODER.replace("{names}", ", ".join(names)), names, define=define)
+        source, names = Source("encode_key", 'values, prefix=b""'), [f"v{at}" for at in range(count)]
+        with source.block("try"):
+            source.line(f"[{', '.join(names)}] = values")
+            source.line(f"return prefix + {self.term(names, source.bind)}")
+        source.line(f"except {source.bind(key_parts.REFUSALS, 'refusals')}: return {source.bind(define, 'define')}(values, prefix)")
+        encode: Callable[..., bytes] = source.function()
+        return encode
 
     @functools.cached_property
     def encode(self) -> Callable[..., bytes]:
@@ -139,14 +118,21 @@ class KeyCodec:
         """
         return self._compile_encoder(len(self.columns), self._encode_all)
 
-    @functools.cached_property
-    def row_encoder(self) -> Callable[..., Callable[[Sequence[Datum]], Any]]:
-        """row_encoder(define, bytes_max, prefix, *positions) returns a function from a row to the key of its values at some positions.
+    def row_encoder(
+        self, positions: Sequence[int], prefix: bytes, bytes_max: int, define: Callable[[Sequence[Datum]], T]
+    ) -> Callable[[Sequence[Datum]], bytes | T]:
+        """Compile a function from a row to the key of its values at some positions.
 
         That function returns `define(row)` if a value is NULL or invalid, or the key is too long.
         """
-        names = [f"p{at}" for at in range(len(self.columns))]
-        return self._compiled(_ROW_ENCODER.replace("{names}", ", ".join(names)), [f"row[{name}]" for name in names])
+        source = Source("key_of_row", "row")
+        bind, otherwise = source.bind, f"{source.bind(define, 'define')}(row)"
+        operands = [f"row[{bind(at, 'at')}]" for at in positions]
+        source.line(f"try: key = {bind(prefix, 'prefix')} + {self.term(operands, bind)}")
+        source.line(f"except {bind(key_parts.REFUSALS, 'refusals')}: return {otherwise}")
+        source.line(f"return key if len(key) <= {bind(bytes_max, 'most')} else {otherwise}")
+        encode: Callable[[Sequence[Datum]], bytes | T] = source.function()
+        return encode
 
     def _encode_all(self, values: Sequence[Datum], prefix: bytes) -> bytes:
         if len(values) != len(self.columns):
