@@ -64,7 +64,7 @@ from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.routines.python.trust import check_restored
 from dsdb.sql.sequences.counting import counting_of
 from dsdb.sql.session.commands.sequences import set_sequence
-from dsdb.sql.session.context.counts import note_changed
+from dsdb.sql.session.context.counts import count_changes
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.writer import TableWriter
@@ -347,7 +347,7 @@ class _Load:
                 if self._row_id_at is not None:
                     self._row_id_max = max(self._row_id_max, pc.max(batch.column(self._row_id_at)).as_py() or 0)
         self._count += changes.count
-        note_changed(execution, table, changes.count, changes.count)
+        count_changes(execution, table, changes.count, changes.count, is_shown=False)
         identity = None if self._row_id_at is None else table.columns[self._row_id_at].identity
         if identity is not None and self._row_id_max and (sequence := execution.catalog.sequence_by_id(identity.sequence_id)):
             await set_sequence(execution, sequence, self._row_id_max, is_called=True)

@@ -15,7 +15,7 @@ class AddedRows:
     def add(self, table: TableDescriptor, changed: int, added: int) -> None:
         """Count rows.  Those from before a TRUNCATE no longer count."""
         before = self._tables.get(table.table_id)
-        if before is not None and before[0].rows_id == table.rows_id:
+        if before is not None and (before[0] is table or before[0].rows_id == table.rows_id):
             changed, added = changed + before[1], added + before[2]
         self._tables[table.table_id] = table, changed, added
 

@@ -243,24 +243,23 @@ class RemovedRows(NamedTuple):
     news: pa.RecordBatch | None
 
 
-class ChangedKeys:
+class ChangedKeys(msgspec.Struct, eq=False):
     """What a statement has changed about foreign keys, deferrable unique keys and EXCLUDE constraints.
 
     added: rows that refer to a key, one for each; removed: keys that rows had, of each foreign key that may refer to them.
     """
 
-    def __init__(self) -> None:
-        self.added: dict[tuple[Reference, bytes], Row] = {}
-        self.removed: dict[Reference, dict[bytes, RemovedKey]] = {}
-        self.added_rows: list[tuple[Reference, pa.RecordBatch]] = []
-        """Instead of many entries in `added`: rows with the child's primary key, and the foreign key without NULL."""
-        self.removed_rows: dict[Reference, list[RemovedRows]] = {}
-        """Instead of many entries in `removed`, which has these foreign keys too."""
-        self.has_unknown_children = False
-        """Whether keys were removed that a table may refer to which this version of the catalogue does not have yet."""
-        self.unique: dict[TableRows, dict[Span, None] | None] = {}
-        """For deferrable indexes the spans of the added values; None if these are so many that all of the index is checked."""
-        self.exclusive: dict[ExclusionRule, NewRows] = {}
+    added: dict[tuple[Reference, bytes], Row] = {}
+    removed: dict[Reference, dict[bytes, RemovedKey]] = {}
+    added_rows: list[tuple[Reference, pa.RecordBatch]] = []
+    """Instead of many entries in `added`: rows with the child's primary key, and the foreign key without NULL."""
+    removed_rows: dict[Reference, list[RemovedRows]] = {}
+    """Instead of many entries in `removed`, which has these foreign keys too."""
+    has_unknown_children: bool = False
+    """Whether keys were removed that a table may refer to which this version of the catalogue does not have yet."""
+    unique: dict[TableRows, dict[Span, None] | None] = {}
+    """For deferrable indexes the spans of the added values; None if these are so many that all of the index is checked."""
+    exclusive: dict[ExclusionRule, NewRows] = {}
 
     def __bool__(self) -> bool:
         """Whether there are foreign keys to check."""

@@ -75,9 +75,9 @@ class CompiledTree:
         self.adds_nextval = root is not self.root
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
         self.in_engine = root.in_engine if isinstance(root, Adaptive) else root if isinstance(root, EngineQuery) else None
-        is_short = self.in_engine is None and root.estimate.is_single and query.modify is None and not query.effects.writes
+        is_short = self.in_engine is None and (query.modify is not None or (root.estimate.is_single and not query.effects.writes))
         self.short = compile_operator.rows(root) if is_short else None
-        """Returns a result that never needs to wait in a file."""
+        """Returns a result that never needs to wait in a file: one row, or the rows of RETURNING, which its write holds anyway."""
         self.by_rows = compile_operator(root) if self.in_engine is None and not is_short else None
 
     @cached_property

@@ -21,7 +21,8 @@ Invariants:
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
-from itertools import chain
+from itertools import chain, compress
+from operator import itemgetter, not_
 from weakref import WeakKeyDictionary
 
 import pyarrow as pa
@@ -44,7 +45,7 @@ from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.sql.locks.lock_rows import table_lock
+from dsdb.sql.locks.lock_rows import Lock, table_lock
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import DeadlineExceededError, LockStrength, SpanScan, StatementRetryError, Transaction
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
@@ -137,7 +138,11 @@ async def _enforce_removed(
 
 def _note_lock(table: TableDescriptor, execution: Execution) -> None:
     """Note the lock on a table that the checks read.  The statement takes it at its end."""
-    execution.session.locks.of_transaction[table_lock(table, LockMode.ROW_SHARE, is_implicit=True)] = None
+    execution.session.locks.of_transaction[rows_of(table).memo(_shared_lock)] = None
+
+
+def _shared_lock(table: TableDescriptor) -> Lock:
+    return table_lock(table, LockMode.ROW_SHARE, is_implicit=True)
 
 
 async def _after_join(
@@ -270,9 +275,9 @@ async def _without_parents(reference: Reference, rows: pa.RecordBatch, execution
 
 async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution: Execution) -> None:
     """Check that each key has a row in its parent, unless the row that refers to it has changed since."""
-    keys = list(dict.fromkeys([key for _, key in added]))
-    missing = {key for key, exists in zip(keys, await _exist(keys, execution)) if not exists}
-    for (reference, key), row in added.items():
+    keys = list(dict.fromkeys(map(itemgetter(1), added)))
+    missing = set(compress(keys, map(not_, await _exist(keys, execution))))
+    for (reference, key), row in added.items() if missing else ():
         if key in missing and await _is_referring(reference, key, row, execution):
             raise missing_parent(reference, row)
 

@@ -26,7 +26,7 @@ from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.plan.operators import Snapshot
 from dsdb.sql.ports.transactions import LockStrength, Transaction
-from dsdb.sql.session.context.counts import count_changes, note_changed
+from dsdb.sql.session.context.counts import count_changes
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.partitions.levels import Numbers
 from dsdb.sql.table.references import ChangedKeys
@@ -168,10 +168,9 @@ class Writing(msgspec.Struct, eq=False):
             await part.finish()
         if self.writer.table.partition_key is not None:
             self.run.execution.attempt.written.add(self.writer.table.table_id)
-        elif self.is_counted:
-            count_changes(self.run.execution, self.writer.table, self.count, self.inserted_count, self.deleted_count)
         else:
-            note_changed(self.run.execution, self.writer.table, self.count, self.inserted_count - self.deleted_count)
+            counts = self.count, self.inserted_count, self.deleted_count
+            count_changes(self.run.execution, self.writer.table, *counts, is_shown=self.is_counted)
         if self.triggers is not None and self.triggers.has_after:
             await self.triggers.end(self.run.execution)
 
@@ -206,7 +205,7 @@ class StatementWrites(msgspec.Struct, eq=False):
     @property
     def changed_keys(self) -> ChangedKeys:
         """See `Execution.changed_keys`."""
-        return self._execution.changed_keys
+        return self._execution.open_queue().keys
 
     @property
     def is_weak(self) -> bool:

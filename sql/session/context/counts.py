@@ -58,26 +58,27 @@ class ScanCounter:
                     index.rows += rows
 
 
-def count_changes(execution: Execution, table: TableDescriptor, rows: int, inserted: int = 0, deleted: int = 0) -> None:
-    """Note that a statement has changed rows of a table.  Those that it has neither inserted nor deleted are updated."""
-    if rows and execution.draft is not None:
+def count_changes(
+    execution: Execution, table: TableDescriptor, rows: int, inserted: int = 0, deleted: int = 0, *, is_shown: bool = True
+) -> None:
+    """Note that a statement has changed rows of a table.  Those that it has neither inserted nor deleted are updated.
+
+    is_shown: False for the rows of a rewrite or a restore, which count only for the table's statistics.
+    """
+    if rows and is_shown and execution.draft is not None:
         note_write(execution.draft, table)
-    note_changed(execution, table, rows, inserted - deleted)
-    for counts in () if table.is_view or execution.is_replay else _counts_of(table, execution):
-        counts.inserted += inserted
-        counts.updated += rows - inserted - deleted
-        counts.deleted += deleted
-
-
-def note_changed(execution: Execution, table: TableDescriptor, rows: int, added: int = 0) -> None:
-    """Note that the statement has changed rows of a table, and count them for its statistics.  added: inserted less deleted ones."""
     execution.attempt.written.add(table.table_id)
     for outer in () if execution.caller is None else execution.caller.outwards():
         outer.written_by_nested |= {table.table_id}
-    if not execution.is_replay and not table.is_view:
-        execution.services.statistics.note_changes(table.table_id, rows)
-        if rows and table.schema_id != execution.catalog.temporary_schema_id:
-            execution.session.added_rows.add(table, rows, added)
+    if execution.is_replay or table.is_view:
+        return
+    execution.services.statistics.note_changes(table.table_id, rows)
+    if rows and table.schema_id != execution.catalog.temporary_schema_id:
+        execution.session.added_rows.add(table, rows, inserted - deleted)
+    for counts in _counts_of(table, execution) if is_shown else ():
+        counts.inserted += inserted
+        counts.updated += rows - inserted - deleted
+        counts.deleted += deleted
 
 
 def note_job_rows(execution: Execution, rows: int) -> None:

@@ -99,20 +99,17 @@ class Transition:
         """The same rows in Arrow form, by whether they are the new ones, once a trigger has needed them."""
 
 
-class StatementQueue:
+class StatementQueue(msgspec.Struct, eq=False):
     """The pending work for the end of a statement, also for the actions of its foreign keys."""
 
-    __slots__ = ("begun", "ends", "events", "keys", "transitions")
-
-    def __init__(self) -> None:
-        self.keys = ChangedKeys()
-        self.events: HeldRows[Event] | None = None
-        """Of AFTER triggers for rows, in order."""
-        self.begun: tuple[Change, ...] = ()
-        """Changes whose BEFORE triggers for the statement have fired."""
-        self.ends: dict[Change, tuple[int, Sequence[Handler]]] = {}
-        """AFTER triggers for the statement, in order, each with the number of events before them."""
-        self.transitions: dict[Change, Transition] = {}
+    keys: ChangedKeys = msgspec.field(default_factory=ChangedKeys)
+    events: HeldRows[Event] | None = None
+    """Of AFTER triggers for rows, in order."""
+    begun: tuple[Change, ...] = ()
+    """Changes whose BEFORE triggers for the statement have fired."""
+    ends: dict[Change, tuple[int, Sequence[Handler]]] = {}
+    """AFTER triggers for the statement, in order, each with the number of events before them."""
+    transitions: dict[Change, Transition] = {}
 
     def add(self, events: Sequence[Event]) -> None:
         """Add events of rows.  Raises OutOfMemoryError."""
