@@ -1,0 +1,82 @@
+"""The generated function of a write keeps indexes right whenever it stores its rows, and kept actions of foreign keys follow changes."""
+
+from collections.abc import Iterator
+
+import pytest
+
+import dsdb
+from dsdb.driver.connection import Connection
+from dsdb.sql.execute.writes import foreign_keys, steps
+
+INDEXED = [f"c{number}" for number in range(30)]
+"""So many indexes take several functions."""
+
+
+@pytest.fixture(scope="module")
+def db() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as connection:
+        yield connection
+
+
+@pytest.mark.parametrize("pending_bytes_max", [0, steps.PENDING_BYTES_MAX])
+def test_rows_take_the_keys_that_others_free(db: Connection, monkeypatch: pytest.MonkeyPatch, pending_bytes_max: int) -> None:
+    monkeypatch.setattr(steps, "PENDING_BYTES_MAX", pending_bytes_max)
+    table = f"t{pending_bytes_max}"
+    columns = "".join(f", {name} int DEFAULT 0, UNIQUE ({name}, id)" for name in INDEXED)
+    db.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, u int UNIQUE, a int, tags int[]{columns})")
+    db.execute(f"CREATE INDEX ON {table} (a); CREATE INDEX ON {table} USING gin (tags)")
+    db.execute(f"INSERT INTO {table} (id, u, a, tags) VALUES (1, 1, 0, '{{7}}'), (2, 2, 0, '{{7}}'), (3, 3, 0, '{{7, 8}}')")
+    db.execute(f"UPDATE {table} SET id = id + 1, u = 4 - u")
+    db.execute(
+        f"MERGE INTO {table} USING (VALUES (1), (2)) AS s (id) ON {table}.id = s.id "
+        "WHEN NOT MATCHED THEN INSERT (id, u, a, tags) VALUES (s.id, 3, 0, '{8}') WHEN MATCHED THEN DELETE"
+    )
+    for statement in (f"UPDATE {table} SET u = 1 WHERE id > 2", f"INSERT INTO {table} (id, u) VALUES (8, 8), (9, 8)"):
+        with pytest.raises(dsdb.IntegrityError, match="_u_key"):
+            db.execute(statement)
+    assert db.execute(f"SELECT id, u FROM {table} ORDER BY id").fetchall() == [(1, 3), (3, 2), (4, 1)]
+    for condition, ids in (
+        ("a = 0", [1, 3, 4]),
+        ("u = 3", [1]),
+        ("tags @> '{7}'", [3, 4]),
+        ("tags @> '{8}'", [1, 4]),
+        ("c29 = 0", [1, 3, 4]),
+    ):
+        assert sorted(db.execute(f"SELECT id FROM {table} WHERE {condition}").fetchall()) == [(id_,) for id_ in ids], condition
+
+
+def test_a_kept_action_follows_the_catalogue_and_the_session(db: Connection) -> None:
+    db.execute("""
+        CREATE TABLE parents (id int PRIMARY KEY);
+        CREATE TABLE children (id int PRIMARY KEY, parent int DEFAULT 0 REFERENCES parents ON DELETE SET DEFAULT, note text);
+        INSERT INTO parents SELECT generate_series(0, 9);
+        INSERT INTO children SELECT n, n FROM generate_series(1, 6) n""")
+    function = "CREATE OR REPLACE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.note := '{}'; RETURN NEW; END $$"
+    changes = [
+        (function.format("first"), (0, None)),
+        ("CREATE TRIGGER note BEFORE UPDATE ON children FOR EACH ROW EXECUTE FUNCTION note()", (0, "first")),
+        (function.format("second"), (0, "second")),
+        ("ALTER TABLE children ALTER parent SET DEFAULT 9", (9, "second")),
+        ("SET session_replication_role = replica", (5, None)),
+        ("RESET session_replication_role", (9, "second")),
+    ]
+    for number, (change, expected) in enumerate(changes, 1):
+        db.execute(change)
+        db.execute("DELETE FROM parents WHERE id = $1", (number,))
+        assert db.execute("SELECT parent, note FROM children WHERE id = $1", (number,)).fetchall() == [expected], change
+
+
+@pytest.mark.parametrize("key", ["sale, number", "number, sale"])
+def test_a_cascade_finds_more_rows_than_it_first_asks_for(db: Connection, monkeypatch: pytest.MonkeyPatch, key: str) -> None:
+    monkeypatch.setattr(foreign_keys, "KEYS_READ_MAX", 8)
+    monkeypatch.setattr(foreign_keys, "SPANS_SCANNED_MAX", 4)
+    db.execute(f"""
+        DROP TABLE IF EXISTS lines, sales;
+        CREATE TABLE sales (id int PRIMARY KEY);
+        CREATE TABLE lines (sale int REFERENCES sales ON DELETE CASCADE, number int, PRIMARY KEY ({key}));
+        CREATE INDEX ON lines (sale);
+        INSERT INTO sales SELECT generate_series(1, 12);
+        INSERT INTO lines SELECT id, generate_series(1, id) FROM sales""")
+    for last in (2, 5, 11):
+        db.execute("DELETE FROM sales WHERE id <= $1", (last,))
+        assert db.execute("SELECT min(sale), count(*) FROM lines").fetchall() == [(last + 1, sum(range(last + 1, 13)))]
