@@ -28,7 +28,7 @@ from dsdb.sql.parse.session.cursors import CursorOptions, take_cursor_options
 from dsdb.sql.parse.session.explain_options import ExplainOptions, take_explain_options
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.tokenizer import check_text, split_statements, tokenize
-from dsdb.sql.parse.trees import least_position
+from dsdb.sql.parse.trees import START, least_position, own_position
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
 from dsdb.sql.text.fingerprint import Literals
 from dsdb.sql.text.keywords import word_set
@@ -104,6 +104,9 @@ def position_of(node: exp.Expr | None) -> int | None:
     while isinstance(first, exp.Binary) and isinstance(first.this, exp.Expr):
         # The leftmost operand comes first.  Walking the whole of a long chain, for each of its operators, would take seconds.
         first = first.this
+    names = first.parts if isinstance(first, exp.Column) and not START.is_on(first) else None
+    if names and (position := own_position(names[0])) is not None:
+        return position
     if first is not node and (position := position_of(first)) is not None:
         return position
     return least_position(node)

@@ -9,9 +9,6 @@ stable because of settings which dsdb lacks, such as concat(a, b) and the cast o
 Not here: how a text is made (`dsdb.sql.bind.definitions.stored_texts`), and views and policies (`dsdb.sql.bind.definitions.queries`).
 """
 
-from collections.abc import Mapping
-from copy import copy
-
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -170,17 +167,9 @@ def _depends_on_zone(stored: StoredText, table: TableDescriptor, binder: Stateme
 
 def _depends_on_user(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> bool:
     """Tell whether an expression has current_user or a similar function, which the binder replaces by their values."""
-    watched, is_asked = copy(binder), False
-
-    def settings() -> Mapping[str, str | None]:
-        nonlocal is_asked
-        is_asked = True
-        return binder.context.settings()
-
-    watched.context = copy(binder.context)
-    watched.context.settings = settings
-    _bound(stored, table, watched)
-    return is_asked
+    count = len(binder.context.session_values)
+    _bound(stored, table, binder)
+    return len(binder.context.session_values) > count
 
 
 def _volatilities(bound: Scalar) -> set[Volatility]:

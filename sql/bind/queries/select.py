@@ -217,13 +217,13 @@ def _output_at_position(raw: exp.Expr, items: Sequence[_Item], clause: Clause) -
     """Return the output column for an element of ORDER BY, GROUP BY or DISTINCT ON that is a position, or None if it is not one."""
     if not isinstance(raw, exp.Literal) or raw.is_string:
         if isinstance(raw, exp.Literal) and raw.is_string:
-            raise SqlSyntaxError(f"non-integer constant in {clause.value}", position=position_of(raw))
+            raise SqlSyntaxError(f"non-integer constant in {clause}", position=position_of(raw))
         return None
     if not raw.is_int:
-        raise SqlSyntaxError(f"non-integer constant in {clause.value}", position=position_of(raw))
+        raise SqlSyntaxError(f"non-integer constant in {clause}", position=position_of(raw))
     number = int(raw.this)
     if not 1 <= number <= len(items):
-        raise InvalidColumnReferenceError(f"{clause.value} position {number} is not in select list", position=position_of(raw))
+        raise InvalidColumnReferenceError(f"{clause} position {number} is not in select list", position=position_of(raw))
     return items[number - 1]
 
 
@@ -233,7 +233,7 @@ def _named_output(raw: exp.Expr, items: Sequence[_Item], clause: Clause) -> _Ite
         return None
     found = [item for item in items if item.column.name == raw.name]
     if any(not is_same(item.bound, found[0].bound) for item in found[1:]):
-        raise AmbiguousColumnError(f'{clause.value} "{raw.name}" is ambiguous', position=position_of(raw))
+        raise AmbiguousColumnError(f'{clause} "{raw.name}" is ambiguous', position=position_of(raw))
     return found[0] if found else None
 
 

@@ -41,7 +41,7 @@ from dsdb.sql.rows.client_tables import given_descriptor, transition_key
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
 
-class Clause(enum.Enum):
+class Clause(enum.StrEnum):
     """The clause of a scalar expression, which determines what it can contain.  The value is the clause's name in messages."""
 
     SELECT = "SELECT"
@@ -249,13 +249,13 @@ class QueryState:
         allows_aggregates, before = clause in _WITH_AGGREGATES, scope.clause_without_aggregates
         # In a sub-query each clause can have aggregates of an outer query, which only the bound arguments show.
         context = self.context.within(
-            clause.value,
+            clause,
             allow_aggregates=allows_aggregates or scope.parent is not None,
             allow_windows=clause in _WITH_WINDOWS,
             bind_subquery=self._bind_subquery,
         )
         context.is_in_policy = bool(self.policy_tables)
-        scope.clause_without_aggregates = None if allows_aggregates else clause.value
+        scope.clause_without_aggregates = None if allows_aggregates else clause
         try:
             bound = bind_scalar(expand_rows(expr, is_filter=clause in _FILTERS), scope, context, expected=expected)
             return move_outer_aggregates(bound, scope, self.engine_name) if scope.parent is not None or scope.aggregates else bound
@@ -275,7 +275,7 @@ class QueryState:
 
     def condition(self, expr: exp.Expr, scope: QueryScope, clause: Clause) -> Scalar:
         """Bind a condition.  Raises DatatypeMismatchError if it is not a BOOL."""
-        bound = coerce_condition(self.scalar(expr, scope, clause), clause.value)
+        bound = coerce_condition(self.scalar(expr, scope, clause), clause)
         if clause in _FILTERS and ROW_ID in [node.overload.key for node in own_nodes(bound) if isinstance(node, Call)]:
             bound = connected(And, [each for part in conjuncts_of(bound) for each in with_key_conditions(part)])
         is_on_tables = clause is Clause.POLICY or (clause in (Clause.WHERE, Clause.JOIN) and self.sources)

@@ -122,6 +122,8 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     """Whether the statement is only validated, as a part of a new routine's body.  Its indexes may be created later."""
     called: list[RoutineDescriptor] = []
     """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
+    session_values: list[str] = []
+    """The names such as current_user that were replaced by their values.  All contexts of the statement share the list."""
     is_fixed: bool = False
     """Whether the values are stored in an index or a generated column, so that they must not depend on the search path."""
     is_in_policy: bool = False

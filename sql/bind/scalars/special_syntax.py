@@ -232,6 +232,7 @@ _NAMES = frozenset({"current_user", "session_user", "current_schema", "current_d
 
 def setting(name: str, binder: Binder) -> Scalar:
     """Return a setting of the session, such as current_user, as a constant."""
+    binder.context.session_values.append(name)
     values = {"current_schema": "public", **binder.context.settings()}
     if name not in values:
         raise FeatureNotSupportedError(f"{name} cannot be used in {binder.context.clause}")

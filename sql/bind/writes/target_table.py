@@ -14,7 +14,7 @@ from typing import NamedTuple, Protocol
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.scalars.binder import Scope
+from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import (
@@ -67,6 +67,7 @@ class TableBinder(DomainBinder, Protocol):
     """Binds the expressions that tables store, for a statement (implemented by `StatementBinder`)."""
 
     access: Access
+    context: BindContext
     database: DatabaseDescriptor
 
     @property
@@ -165,14 +166,18 @@ def check_default(binder: TableBinder, column: ColumnDescriptor) -> None:
 def bind_writer(target: WriteTarget, binder: TableBinder) -> TableWriter:
     """Return the writer of the table's rows and index entries."""
     known, locale = {} if target.rows.memo(has_indexed_ids) else target.rows.memo(_bound_indexes), binder.database.locale
-    if locale not in known:
+    if (indexes := known.get(locale)) is None:
+        count = len(binder.context.session_values)
         kept = [index for index in target.table.indexes if index.state is not IndexState.ABSENT]
-        known[locale] = tuple([bind_index(index, target, binder) for index in kept if index.expressions or not finds_nearest(index)])
-    return TableWriter(target.table, known[locale], references_of(target.table, binder.catalog, is_replica=binder.is_replica))
+        indexes = tuple([bind_index(index, target, binder) for index in kept if index.expressions or not finds_nearest(index)])
+        # Released versions allowed current_user and the like in an index.
+        if len(binder.context.session_values) == count:
+            known[locale] = indexes
+    return TableWriter(target.table, indexes, references_of(target.table, binder.catalog, is_replica=binder.is_replica))
 
 
 def _bound_indexes(_: TableDescriptor) -> dict[Locale | None, Sequence[IndexEntries]]:
-    """Make the cache of a table's compiled indexes.  Unless they name objects of users, they depend only on the database's locale."""
+    """Make the cache of a table's compiled indexes.  It takes none that depend on the session, or on objects of users."""
     return {}
 
 
