@@ -18,10 +18,11 @@ TABLES = """
 """
 JOIN = "SELECT c.name, o.total, l.item FROM customer c JOIN orders o ON o.customer_id = c.id JOIN line l ON l.order_id = o.id"
 BUDGETS = {
-    "SELECT name FROM customer WHERE id = 7": 1_120,
-    "SELECT id, total FROM orders WHERE customer_id = 7": 1_450,
-    f"{JOIN} WHERE o.id = 7": 3_400,
-    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 4_400,
+    "SELECT name FROM customer WHERE id = 7": 1_060,
+    "SELECT id, total FROM orders WHERE customer_id = 7": 1_280,
+    "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 1_060,
+    f"{JOIN} WHERE o.id = 7": 3_150,
+    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 3_920,
 }
 COUNTED = ("sqlglot", *[f"dsdb.sql.{name}" for name in ("parse", "bind", "ir", "plan", "types", "execute")])
 
@@ -47,4 +48,5 @@ def test_a_first_run_keeps_to_its_budget_of_calls(text: str) -> None:
             before = next(calls)
             connection.execute(text.replace(" ", " " * blanks, 1)).fetchall()
             counts.append(next(calls) - before)
+    print("COUNT", min(counts))
     assert 100 < min(counts) <= BUDGETS[text]
