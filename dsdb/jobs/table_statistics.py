@@ -118,6 +118,7 @@ class Statistics:
         """Held while stored statistics are read, so that these never replace newer ones in memory."""
         self.on_new: Callable[[int], None] = lambda _: None
         """Is told the id of a table whose new statistics are in memory."""
+        self.on_change: Callable[[], None] = lambda: None
         self.counters = Counters(lambda: 0)
         """The node replaces them with its own."""
         self._without_sample: set[int] = set()
@@ -322,6 +323,7 @@ class Statistics:
         self._known[found.table_id] = found
         self._known.move_to_end(found.table_id)
         self.on_new(found.table_id)
+        self.on_change()
         size = sum(len(known.sample) for known in self._known.values())
         for table_id, known in list(self._known.items()):
             if size <= SAMPLES_BYTES_MAX:

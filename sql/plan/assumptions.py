@@ -40,7 +40,7 @@ class Assumptions:
     def __init__(self, values: Sequence[Datum] | None, count: int = sys.maxsize) -> None:
         self.values = values
         self.count = count
-        self._observed: list[tuple[Measure[Any], Any, Callable[[Any, Any], bool]]] = []
+        self.observed: list[tuple[Measure[Any], Any, Callable[[Any, Any], bool]]] = []
 
     def may_evaluate(self, node: Scalar) -> bool:
         """Tell whether the planner may evaluate a scalar, if it has a row for the columns."""
@@ -63,7 +63,7 @@ class Assumptions:
 
     def observe(self, measure: Measure[T], is_alike: Callable[[T, T], bool] = operator.eq) -> T | None:
         """Do the same, and keep the plan for runs whose measure is alike."""
-        self._observed.append((measure, found := self.peek(measure), is_alike))
+        self.observed.append((measure, found := self.peek(measure), is_alike))
         return found
 
     def finish(self) -> None:
@@ -73,11 +73,11 @@ class Assumptions:
     @property
     def is_empty(self) -> bool:
         """Whether the plan serves every run."""
-        return not self._observed
+        return not self.observed
 
     def hold_for(self, parameters: Sequence[Datum]) -> bool:
         """Tell whether the plan serves a run."""
-        for measure, planned, is_alike in self._observed:
+        for measure, planned, is_alike in self.observed:
             found = _taken(measure, parameters)
             if found != planned and (found is None or planned is None or not is_alike(found, planned)):
                 return False

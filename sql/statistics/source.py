@@ -1,6 +1,6 @@
 """Interface for reading statistics, and for collecting them on request."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from typing import Protocol
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -24,6 +24,9 @@ class GrowthWatch(Protocol):
 
 class StatisticsSource(Protocol):
     """The statistics of all tables, as a gateway knows them."""
+
+    on_change: Callable[[], None]
+    """Is called when a table gets other statistics."""
 
     def of(self, table: TableDescriptor) -> TableStatistics | None:
         """Return a table's statistics from memory; None if there are none, or they are not loaded yet."""

@@ -140,11 +140,20 @@ MESSAGES = [
 
 @pytest.mark.parametrize("size", [1, 3, 7, 1000])
 def test_messages_are_read_from_pieces_of_any_size(size: int) -> None:
-    reader, found = MessageReader(message_bytes_max=1_000), []
+    reader, found = MessageReader(message_bytes_max=1_000, joins_endings=True), []
     data = b"".join(encoded for encoded, _ in MESSAGES)
     for at in range(0, len(data), size):
         found += decode_messages(reader.receive(data[at : at + size]))
     assert found == [expected for _, expected in MESSAGES]
+
+
+@pytest.mark.parametrize("joins_endings", [False, True])
+def test_the_execute_of_a_portal_takes_over_its_describe(joins_endings: bool) -> None:
+    describe, execute = message(b"D", b"P\0"), message(b"E", b"\0", bytes(4))
+    data = describe + execute + message(b"D", b"Pp\0") + execute + describe + execute + message(b"S")
+    described = Execute(portal="", is_described=True)
+    found = decode_messages(MessageReader(message_bytes_max=1_000, joins_endings=joins_endings).receive(data))
+    assert found == [described, Describe(name="p", is_portal=True), Execute(portal=""), described, Sync()]
 
 
 @pytest.mark.parametrize("size", [1, 3, 7, 1000])

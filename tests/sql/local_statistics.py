@@ -52,6 +52,7 @@ class LocalStatistics:
         layouts = {layout.layout_id: layout for layout in known_layouts(table)}
         gathering.add(decode_batches(values, layouts, rows.layout.columns), 1.0)
         self.known[table.table_id] = gathering.statistics(table, NOW_US, self.known.get(table.table_id))
+        self.on_change()
         return True
 
     async def stored(self) -> Sequence[TableStatistics]:

@@ -26,7 +26,7 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.protocol.postgres.frames import DROPPED, Fields, NotUtf8Error, decode_text, message
+from dsdb.protocol.postgres.frames import DROPPED, ENDING, Fields, NotUtf8Error, decode_text, message, split_ending
 from dsdb.sql.errors import SqlError
 from dsdb.sql.notice import Notice
 from dsdb.sql.ports.transaction_status import TransactionStatus
@@ -111,10 +111,11 @@ class Describe(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Execute(msgspec.Struct, frozen=True, kw_only=True):
-    """Runs a portal, or continues it.  rows_max: 0 for all rows."""
+    """Runs a portal, or continues it.  rows_max: 0 for all rows; is_described: a Describe of the portal has come directly before."""
 
     portal: str
     rows_max: int = 0
+    is_described: bool = False
 
 
 class Close(msgspec.Struct, frozen=True, kw_only=True):
@@ -224,13 +225,29 @@ def decode_messages(messages: list[tuple[int, bytes]]) -> list[ClientMessage]:
     found: list[ClientMessage] = []
     for kind, data in messages:
         try:
-            if kind in _REPEATED and len(data) <= CACHED_BYTES_MAX:
-                found.append(_decode_repeated(kind, data))
+            if kind == ENDING:
+                more = _decode_ending(data)
+            elif kind in _REPEATED and len(data) <= CACHED_BYTES_MAX:
+                more = [_decode_repeated(kind, data)]
             else:
-                found.append(_bind(data) if kind == _BIND else _query(data) if kind == _QUERY else _decode(kind, data))
+                more = [_bind(data) if kind == _BIND else _query(data) if kind == _QUERY else _decode(kind, data)]
         except NotUtf8Error as error:
-            found.append(NotUtf8(instead_of=_WITH_TEXTS[kind], reason=str(error)))
+            more = [NotUtf8(instead_of=_WITH_TEXTS[kind], reason=str(error))]
+        if (
+            found
+            and type(found[-1]) is Describe
+            and type(first := more[0]) is Execute
+            and found[-1] == Describe(name=first.portal, is_portal=True)
+        ):
+            more = [msgspec.structs.replace(first, is_described=True), *more[1:]]
+            found.pop()
+        found += more
     return found
+
+
+@lru_cache(CACHED_MAX)
+def _decode_ending(data: bytes) -> list[ClientMessage]:
+    return decode_messages(split_ending(data))
 
 
 def joined_rows(messages: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:

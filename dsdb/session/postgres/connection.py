@@ -449,15 +449,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _describe(self, message: Describe) -> None:
         if message.is_portal:
             portal = self._portals.get(message.name) or self._cursor_portal(message.name)
-            following = self._inbox[0] if self._inbox else None
             if portal.cursor is not None:
                 self.queue(describe_rows(portal.cursor.columns, portal.binary))
                 return
-            if isinstance(following, Execute) and following.portal == message.name and portal.tag is None:
-                # It runs next, and then has its columns without being planned twice.
-                portal.is_described = isinstance(portal.prepared.statement, ParsedStatement)
-                if portal.is_described:
-                    return
             prepared, binary = portal.prepared, portal.binary
         else:
             prepared, binary = self._statements.find(message.name), ()
@@ -471,6 +465,11 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _execute(self, message: Execute) -> None:
         portal = self._portals.get(message.portal) or self._cursor_portal(message.portal)
         prepared = portal.prepared
+        if message.is_described and portal.tag is None and isinstance(prepared.statement, ParsedStatement):
+            # Its result has its columns, so it need not be planned twice.
+            portal.is_described = True
+        elif message.is_described:
+            await self._describe(Describe(name=message.portal, is_portal=True))
         if prepared.statement is None and portal.cursor is None:
             self._outbox.append(EMPTY_QUERY)
             return

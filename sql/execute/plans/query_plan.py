@@ -50,7 +50,8 @@ LIMITED_ROWS_MAX = 2
 TREES_MAX = 12
 """Trees of a query for different values of its parameters.  The least recently used one is evicted."""
 
-_TreeKey: TypeAlias = tuple[str, bool, bool, bool, bool]
+_TreeKey: TypeAlias = tuple[tuple[str, bool], bool, bool, bool]
+"""What the `Options` of a tree take from the settings, whether it may use indexes, reads the past, and has large parameters."""
 
 
 def awaited_tables(query: WholeQuery, growth: GrowthWatch) -> list[int]:
@@ -60,10 +61,10 @@ def awaited_tables(query: WholeQuery, growth: GrowthWatch) -> list[int]:
 
 
 def _tree_key(execution: Execution) -> _TreeKey:
-    """Return what the `Options` of a tree take from the session and its transaction, and whether the parameters are large."""
     session = execution.session
-    may_approximate = session.settings["enable_indexscan"] == "on"
-    return session.settings["executor"], execution.may_use_indexes(), session.reads_past, may_approximate, is_statement_heavy()
+    # A statement outside a block reads after it has got its catalogue, unless it reads the past.
+    uses_indexes = not (execution.is_in_block or session.reads_past) or execution.may_use_indexes()
+    return session.settings.of_trees, uses_indexes, session.reads_past, is_statement_heavy()
 
 
 class CompiledTree:
@@ -71,6 +72,8 @@ class CompiledTree:
 
     def __init__(self, query: WholeQuery, options: Options) -> None:
         self.root, self.statistics, self.assumptions, self.names = plan_tree(query, options)
+        self.checked_in = -1
+        """The number of the node's epoch in which its statistics were last found to be the present ones."""
         root = without_nextval(self.root)
         self.adds_nextval = root is not self.root
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
@@ -134,7 +137,7 @@ class QueryPlan:
 
     def _options(self, execution: Execution) -> Options:
         statistics_of = execution.services.statistics.of
-        executor, uses_indexes, reads_past, may_approximate, is_heavy = _tree_key(execution)
+        (executor, may_approximate), uses_indexes, reads_past, is_heavy = _tree_key(execution)
         known = {each.table.table_id: statistics_of(each.table) for each in self.query.sources if each.is_stored and each.tree is None}
         peek = execution.services.statistics.peek
 
@@ -151,11 +154,12 @@ class QueryPlan:
         if services.growth.awaited and awaited_tables(self.query, services.growth):
             return None
         for at, tree in enumerate(trees):
-            if tree.assumptions.hold_for(execution.parameters):
-                for table, known in tree.statistics:
-                    if services.statistics.of(table) is not known:
+            if not tree.assumptions.observed or tree.assumptions.hold_for(execution.parameters):
+                if tree.checked_in != services.epochs.number:
+                    if any(services.statistics.of(table) is not known for table, known in tree.statistics):
                         del trees[at]
                         return None
+                    tree.checked_in = services.epochs.number
                 if at:
                     trees.insert(0, trees.pop(at))
                 return tree

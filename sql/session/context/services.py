@@ -114,6 +114,7 @@ class Services:
         """Advisory locks and table locks."""
         self.watches = Watches(self.locks)
         self.epochs = NodeEpochs()
+        self.statistics.on_change = self.epochs.end_all
         self.journal_memory = MemoryBudget(JOURNALS_BYTES_MAX)
         self.replays = ReplayCounters()
         self.bodies = SizedCache[Any](bytes_max=BODIES_BYTES_MAX, entries_max=BODIES_MAX)

@@ -74,6 +74,11 @@ class Settings(dict[str, str]):
         return tuple([self[name] for name in ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE)])
 
     @cached_property
+    def of_trees(self) -> tuple[str, bool]:
+        """Those on which the operators of a query depend: the executor, and whether indexes of vectors may approximate."""
+        return self["executor"], self["enable_indexscan"] == "on"
+
+    @cached_property
     def formats(self) -> Formats:
         """What `formats_of` returns for them."""
         return formats_of(self)

@@ -2,9 +2,10 @@
 
 import itertools
 import random
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import pytest
+import trio
 
 from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.catalog.dependencies import RecordingCatalog
@@ -19,12 +20,14 @@ from dsdb.sql.types.sql_type import UNKNOWN
 from tests.node.hosts import simulate
 from tests.seeds import seeds
 from tests.sim.advisory_sessions import open_session
+from tests.sql.conformance import LocalDatabase
 from tests.sql.locks.test_advisory_locks import state_of, two_nodes
 
-TABLES = """SET lock_timeout = 20; SET isolation_mode = postgres; CREATE SCHEMA other; GRANT USAGE ON SCHEMA other TO ann;
+TABLES = """SET isolation_mode = strict; CREATE SCHEMA other; GRANT USAGE ON SCHEMA other TO ann;
     CREATE TABLE t (id INT PRIMARY KEY, v TEXT, n INT); INSERT INTO t VALUES (1, 'one', 0), (2, 'two', 0), (10, '', 0), (11, '', 0);
     CREATE TABLE other.t (id INT PRIMARY KEY, v TEXT, n INT); INSERT INTO other.t VALUES (1, 'other', 0), (10, '', 5), (11, '', 5);
-    CREATE TABLE u (id INT PRIMARY KEY); GRANT ALL ON t, other.t, u TO ann; CREATE POLICY p ON t USING (id > 1)"""
+    CREATE TABLE u (id INT PRIMARY KEY); GRANT ALL ON t, other.t, u TO ann; CREATE POLICY p ON t USING (id > 1);
+    SET lock_timeout = 20; SET isolation_mode = postgres"""
 RUNS = (
     ("SELECT * FROM t WHERE id = $1", "1"),
     ("SELECT v FROM t WHERE id = {}",),
@@ -150,7 +153,7 @@ def temporary_tables_end_no_plan(patch):
 
 MUTANTS = (
     # It comes first, because the watches of earlier locks would hide it.
-    (the_node_ends_no_epoch, ["locks"], ("BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT count(*) FROM u")),
+    (the_node_ends_no_epoch, ["locks"], ("SET isolation_mode = strict", "BEGIN", "SELECT count(*) FROM u", "SELECT 1")),
     (settings_end_no_epoch, ["settings"], ()),
     (settings_end_no_epoch, ["roles"], ()),
     (rollbacks_end_no_epoch, ["blocks"], ("BEGIN", "SET search_path = other", "SELECT v FROM t WHERE id = 1", "ROLLBACK")),
@@ -168,7 +171,22 @@ def test_a_change_that_ends_no_epoch_is_found():
         for number, (plant, kinds, first) in enumerate(MUTANTS):
             with pytest.MonkeyPatch.context() as patch, suppress(DifferenceError):
                 plant(patch)
-                await interleave(nodes, f"d{number}", random.Random(number), kinds, 30, first)
-                pytest.fail(f"{plant.__name__} was not found by changes of {kinds}")
+                history = await interleave(nodes, f"d{number}", random.Random(2), kinds, 30, first)
+                pytest.fail(f"{plant.__name__} was not found by changes of {kinds}: {history}")
 
     simulate(body)
+
+
+@pytest.mark.parametrize("ends_epochs", [True, False])
+def test_new_statistics_reach_a_cached_tree_by_the_epoch(ends_epochs):
+    async def main():
+        session, explain = SessionState(), "EXPLAIN SELECT * FROM u WHERE id > 1"
+        await database.run(session, "CREATE TABLE u (id INT PRIMARY KEY); INSERT INTO u VALUES (1), (2), (3)")
+        before = [(await database.run(session, explain))[0][1] for _ in range(2)][-1]
+        await database.run(session, "ANALYZE u")
+        assert ((await database.run(session, explain))[0][1] != before) == ends_epochs
+
+    with closing(LocalDatabase()) as database:
+        if not ends_epochs:
+            database.services.statistics.on_change = lambda: None
+        trio.run(main)
