@@ -38,7 +38,7 @@ class DeferredTimestamps:
         """Take timestamps from a client."""
         self._source = source
         self.fresh, self.fresh_nowait, self.newest_nowait = source.fresh, source.fresh_nowait, source.newest_nowait
-        self.observe = source.observe
+        self.begin_fresh, self.observe = source.begin_fresh, source.observe
 
     @property
     def latest(self) -> Timestamp:

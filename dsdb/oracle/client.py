@@ -12,7 +12,6 @@ Invariants (rule 1):
 
 import math
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 
 import msgspec
@@ -86,7 +85,7 @@ class OracleClient:
         self._heard_at = -math.inf
         """… and when, by this node's clock."""
         self._issued_at = -math.inf
-        """When this node last got a fresh timestamp from another one."""
+        """When this node last got a fresh timestamp for a read, or from another node."""
         self._line: TimeLine | None = None
         """From the last reply of another node."""
 
@@ -124,7 +123,7 @@ class OracleClient:
 
     def recent(self) -> Timestamp | None:
         """Return an issued timestamp that is about a second old at most, without a message; None if this node knows none."""
-        return self.fresh_nowait() or (self._latest if self._clock.now() - self._issued_at < RECENT_S else None)
+        return self._latest if self._clock.now() - self._issued_at < RECENT_S else self.fresh_nowait()
 
     @property
     def store_id(self) -> StoreId | None:
@@ -134,8 +133,9 @@ class OracleClient:
 
     def other_node(self) -> NodeId | None:
         """Return the node that is probably the oracle; None if that is unknown, or this node."""
-        target = None if self.store_id is None else self._target()
-        return None if target == self._node_id else target
+        entry = self._cache.by_id(SYSTEM_RANGE)
+        replica = None if entry is None else entry.on_store.get(entry.leaseholder)
+        return None if replica is None or replica.node_id == self._node_id else replica.node_id
 
     def begin_fresh(self) -> Pending[Timestamp] | None:
         """Ask the oracle on another node once, without waiting.  Return None if it is not known; after a failure call `fresh`."""
@@ -157,11 +157,12 @@ class OracleClient:
     def _send_round(self) -> None:
         if not self._waiting or self._rounds_in_flight >= ROUNDS_IN_FLIGHT_MAX:
             return
-        answers, self._waiting, target, call = self._waiting, [], self.other_node(), None
+        answers, self._waiting, target = self._waiting, [], self.other_node()
         request = IssueRequest(len(answers) * SPACING)
-        if target is not None:
-            with suppress(NotSent):
-                call = self._peers.begin_call(target, ISSUE, request, deadline=self._clock.now() + CALL_TIMEOUT_S)
+        try:
+            call = None if target is None else self._peers.begin_call(target, ISSUE, request, deadline=self._clock.now() + CALL_TIMEOUT_S)
+        except NotSent:
+            call = None
         if call is None:
             _fail(answers)
         else:

@@ -92,7 +92,7 @@ class Registry:
         handle: Callable[[RequestT], Awaitable[ReplyT]],
         try_fast: Callable[[RequestT], ReplyT | Pending[ReplyT] | None] | None = None,
     ) -> None:
-        """Serve a CALL.  If `try_fast` is missing or returns None, `handle` runs in its own task.
+        """Serve a CALL.  If `try_fast` is missing or returns None, `handle` runs in a task.
 
         `try_fast` may also return a Pending, which must be settled within a time limit.
         """

@@ -1,7 +1,7 @@
 """The serving side of node RPC: one reader per connection, which answers simple calls without starting a task.
 
     reader ── try_fast ──▶ reply in the same turn, or as soon as the Pending that it returned is settled
-           └─ else: a task in the connection's nursery ──▶ reply when it ends; CANCEL stops it
+           └─ else: one of the connection's workers ──▶ reply when the handler returns; CANCEL stops it, and ends the worker
 
 Invariants:
 - One-way messages of a connection are received in the order in which they were sent.
@@ -21,6 +21,7 @@ import trio
 
 from dsdb.env import NodeStream
 from dsdb.env.pending import Pending
+from dsdb.env.poller import running_directly
 from dsdb.kv.ids import NodeId
 from dsdb.rpc.errors import Declined, FrameError
 from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, Frame, FrameKind, FrameReader, encode_frame, encode_header
@@ -33,6 +34,8 @@ log = logging.getLogger("dsdb.rpc")
 SEND_QUEUE_BYTES_MAX = 64 * 1024 * 1024
 """Maximum bytes of unread replies.  Above it the connection is closed, because such a peer has stopped reading."""
 
+IDLE_WORKERS_MAX = 16
+"""Tasks of a connection that wait for calls.  Starting a task and a cancel scope for each call would cost more than most calls."""
 CHUNKS_IN_FLIGHT_MAX = 8
 """Chunks of an upload that are read ahead of its consumer."""
 
@@ -153,13 +156,22 @@ class _RefusedHello(Exception):
     """The connecting node was refused and received the reason."""
 
 
+class _Worker(msgspec.Struct, eq=False):
+    """A task that serves calls, one after the other."""
+
+    scope: trio.CancelScope = msgspec.field(default_factory=trio.CancelScope)
+    call: Pending[tuple[Handler, Any, int]] = msgspec.field(default_factory=Pending)
+    """The handler, request and id of its next call."""
+
+
 class _Connection:
     def __init__(self, server: RpcServer, registry: Registry, stream: NodeStream) -> None:
         self._server = server
         self.registry = registry
         self._stream = stream
         self._send_queue = SendQueue(stream, buffer_bytes_max=SEND_QUEUE_BYTES_MAX)
-        self._calls: dict[int, trio.CancelScope] = {}
+        self._calls: dict[int, _Worker] = {}
+        self._idle: list[_Worker] = []
         self._upload: trio.MemorySendChannel[bytes] | None = None
         self._frames = FrameReader()
         self._unhandled: deque[Frame] = deque()
@@ -229,8 +241,8 @@ class _Connection:
         elif frame.kind == FrameKind.PING:
             self._send_queue.send(_PONG)
         elif frame.kind == FrameKind.CANCEL:
-            if scope := self._calls.get(frame.call_id):
-                scope.cancel()
+            if worker := self._calls.get(frame.call_id):
+                worker.scope.cancel()
         elif frame.kind != FrameKind.END:
             raise FrameError(f"a frame of kind {frame.kind} is an answer, but nothing was asked")
         elif self._upload is not None:
@@ -291,8 +303,11 @@ class _Connection:
             if reply is not None:
                 self._reply(handler, reply, call_id)
                 return
-        scope = self._calls[call_id] = trio.CancelScope()
-        nursery.start_soon(self._serve_call, handler, request, call_id, scope)
+        if not self._idle:
+            self._idle.append(_Worker())
+            nursery.start_soon(self._work, self._idle[-1])
+        worker = self._calls[call_id] = self._idle.pop()
+        worker.call.settle((handler, request, call_id))
 
     def _answer_settled(self, handler: Handler, call_id: int, pending: Pending[Any]) -> None:
         try:
@@ -300,17 +315,25 @@ class _Connection:
         except Exception as error:  # a task's root, as above
             self._answer_error(handler, error, call_id)
 
-    async def _serve_call(self, handler: Handler, request: Any, call_id: int, scope: trio.CancelScope) -> None:
+    async def _work(self, worker: _Worker) -> None:
+        with running_directly(), worker.scope:
+            while True:
+                await self._serve_call(*await worker.call.wait())
+                if worker.scope.cancel_called or len(self._idle) >= IDLE_WORKERS_MAX:
+                    return
+                worker.call = Pending()
+                self._idle.append(worker)
+
+    async def _serve_call(self, handler: Handler, request: Any, call_id: int) -> None:
         assert handler.handle is not None
-        with scope:
-            try:
-                reply = await handler.handle(request)
-            except Exception as error:  # a task's root, as above
-                self._answer_error(handler, error, call_id)
-            else:
-                self._reply(handler, reply, call_id)
-            finally:
-                del self._calls[call_id]
+        try:
+            reply = await handler.handle(request)
+        except Exception as error:  # a task's root, as above
+            self._answer_error(handler, error, call_id)
+        else:
+            self._reply(handler, reply, call_id)
+        finally:
+            del self._calls[call_id]
 
     async def _serve_download(self, handler: Handler, request: Any, call_id: int) -> None:
         assert handler.download is not None

@@ -116,8 +116,8 @@ class NodeCommit(msgspec.Struct, eq=False):
         """
         sender, home, far = self._sender, self._home, self._far
         for _ in range(1 if far is None else TRIES_MAX):
-            # An old first_ts would lie below the low water of a lease, or below the floor of outcomes.
-            first_ts = sender.oracle.recent()
+            # An old first_ts would lie below the floor of outcomes.  That of a record must also lie above the low water of its lease.
+            first_ts = (sender.oracle.fresh_nowait() if len(self._groups) > 1 else None) or sender.oracle.recent()
             if first_ts is None or (ts is None and (far is not None or home.leaseholder != sender.oracle.store_id)):
                 first_ts = await sender.fresh()
                 ts = ts or first_ts

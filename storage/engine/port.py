@@ -76,7 +76,10 @@ class DiskSpace(NamedTuple):
 
 
 WriteObserver: TypeAlias = Callable[[Any], object]
-"""Called with each batch that has become visible, before `write` returns.  It must not raise."""
+"""Called with each batch that has become visible, before `write` returns.  It must not raise.
+
+An engine may leave out a batch that only changes META and RAFT, and frees nothing.
+"""
 
 
 class WriteBatch(Protocol):

@@ -55,6 +55,7 @@ WRITE_BUFFER_BYTES_DEFAULT = 32 << 20
 
 _PUT, _DELETE = Change.PUT, Change.DELETE
 _FAMILIES: Final = tuple(Family)
+_WITHOUT_ROWS = frozenset({Family.META, Family.RAFT})
 _family_of = itemgetter(1)
 
 _open_engines: "weakref.WeakValueDictionary[tuple[int, int], RocksEngine]" = weakref.WeakValueDictionary()
@@ -311,7 +312,7 @@ class RocksEngine:
                 self._note_full(error)
                 raise
         handles, families = self._handles, set(map(_family_of, batch.changes))
-        rocks_batch = rocksdict.WriteBatch(raw_mode=True)
+        has_rows, rocks_batch = not families <= _WITHOUT_ROWS, rocksdict.WriteBatch(raw_mode=True)
         put = rocks_batch.put
         for change, family, key, value in batch.changes:
             if change is _PUT:
@@ -323,12 +324,15 @@ class RocksEngine:
         try:
             with self._write_lock:
                 state = self._current
+                # A state keeps iterators of rows only, so it outlasts other writes unless a snapshot needs it.
+                is_ending = has_rows or state.open_snapshots > 0
                 try:
-                    state.end(families)
+                    if is_ending:
+                        state.end(families)
                     database.write(rocks_batch, self._write_options)
                 finally:
                     # Also after a failed write: the old state may be frozen, and pooled iterators are cheap to replace.
-                    self._current = state.following(families)
+                    self._current = state.following(families) if is_ending else state
         except Exception as error:  # rocksdict raises bare Exception
             failure = classify(error)
             if isinstance(failure, WriteStallError):
@@ -338,7 +342,8 @@ class RocksEngine:
             raise failure from None
         self._full = None
         batch.is_written = True
-        self._write_observer(batch)
+        if has_rows or batch.freed:
+            self._write_observer(batch)
 
     def _note_full(self, error: DiskFullError) -> None:
         self._full = str(error)

@@ -102,7 +102,7 @@ class KnownGaps:
 
 
 class State:
-    """The content of the database between two writes.  After the next write it can be read only by iterators created before.
+    """The database until a write changes rows, or meets an open snapshot.  After that only iterators created before can read it.
 
     write n ──▶ State: live, with pooled iterators ──▶ write n + 1: frozen if snapshots use it, otherwise dropped
     """

@@ -21,15 +21,7 @@ from dsdb.kv.intent_requests import (
     TxnMeta,
     TxnStatus,
 )
-from dsdb.kv.requests import (
-    ChangeReplicasRequest,
-    CommitRequest,
-    DescribeRequest,
-    ReadRequest,
-    Reply,
-    Request,
-    Write,
-)
+from dsdb.kv.requests import ChangeReplicasRequest, CommitRequest, DescribeRequest, ReadRequest, Reply, Request, Write
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import StorageError
@@ -80,6 +72,9 @@ class Oracle:
 
     def newest_nowait(self) -> Timestamp | None:
         return None if self.is_down else self.last
+
+    def begin_fresh(self) -> None:
+        return None
 
     async def fresh(self) -> Timestamp:
         await trio.lowlevel.checkpoint()

@@ -431,6 +431,8 @@ class RaftLoop:
         queue = self._to_apply.get(range_id)
         if raft.has_ready:
             ready = raft.ready()
+            if ready.role_change is not None or ready.snapshot is not None or raft.log.applying < raft.log.commit:
+                self._dirty.add(range_id)  # the core has more effects, or the store's answer to these may cause some
             if ready.role_change is not None:
                 self._events.on_role(replica, ready.role_change)
             if ready.snapshot is not None:
@@ -455,12 +457,8 @@ class RaftLoop:
                 if queue is None:
                     queue = self._to_apply[range_id] = deque()
                 queue.extend(ready.committed)
-        elif not queue:
-            return
         if queue and not replica.is_installing and range_id not in self._context.merges_ahead.waiting:
             self._apply(replica, queue)
-        if raft.has_ready:
-            self._dirty.add(range_id)
 
     def _stage(self, replica: Replica, messages: tuple[Message, ...], target: list[Addressed]) -> None:
         for message in messages:

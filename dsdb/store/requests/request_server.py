@@ -185,7 +185,14 @@ class RequestServer:
         ts = timestamps.fresh_nowait()
         if ts is not None:
             return ts
-        with trio.move_on_after(self._context.config.timestamp_wait_s):
+        clock = self._context.clock
+        until = clock.now() + self._context.config.timestamp_wait_s
+        # The first try has a time limit of its own, and so needs no cancel scope.
+        if (answer := timestamps.begin_fresh()) is not None:
+            await answer.wait_settled()
+            if (ts := answer.peek()) is not None:
+                return ts
+        with trio.move_on_after(max(until - clock.now(), 0.0)):
             return await timestamps.fresh()
         raise KvError(Unavailable("no timestamp from the oracle"))
 

@@ -10,6 +10,7 @@ from typing import Protocol
 
 import msgspec
 
+from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta, TxnStatus
@@ -204,6 +205,9 @@ class TimestampSource(Protocol):
 
     def observe(self, ts: Timestamp) -> None:
         """Note that a timestamp was issued, as another store reports."""
+
+    def begin_fresh(self) -> Pending[Timestamp] | None:
+        """Ask the oracle on another node once, if it is known.  The answer, or a failure, arrives within some seconds."""
 
     async def fresh(self) -> Timestamp:
         """Return a timestamp issued after this call.  Raises KvError(Unavailable)."""

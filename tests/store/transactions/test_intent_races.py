@@ -130,6 +130,9 @@ def test_nothing_is_written_in_a_lease_whose_low_water_is_not_known_yet() -> Non
             def newest_nowait(self) -> Timestamp | None:
                 return None
 
+            def begin_fresh(self) -> None:
+                return None
+
             async def fresh(self) -> Timestamp:
                 await trio.sleep(0.01)
                 replica.low_water_term = 0
