@@ -106,7 +106,11 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         if not self.is_settled:
             self._task = trio.lowlevel.current_task()
             self._task.custom_sleep_data = self
-            await park(_CANCELLABLE)
+            try:
+                await park(_CANCELLABLE)
+            except trio.Cancelled:
+                self._cancelled()
+                raise
         return self.result()
 
     async def wait_settled(self, *, is_shielded: bool = False) -> None:
@@ -114,4 +118,11 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         if not self.is_settled:
             self._task = trio.lowlevel.current_task()
             self._task.custom_sleep_data = self
-            await park(_SHIELDED if is_shielded else _CANCELLABLE)
+            try:
+                await park(_SHIELDED if is_shielded else _CANCELLABLE)
+            except trio.Cancelled:
+                self._cancelled()
+                raise
+
+    def _cancelled(self) -> None:
+        """Act on the cancellation of the waiting task.  The result may have arrived since."""

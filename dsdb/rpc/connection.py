@@ -49,9 +49,8 @@ class _Call(Pending[ReplyT]):
     method: Method[Any, ReplyT]
     deadline: float
 
-    def _abort(self, raise_cancel: object) -> trio.lowlevel.Abort:
+    def _cancelled(self) -> None:
         self.connection.cancel(self)
-        return super()._abort(raise_cancel)
 
 
 class Connection:
@@ -114,8 +113,8 @@ class Connection:
 
     def cancel(self, call: _Call[Any]) -> None:
         """Tell the peer that nobody waits for a call any more."""
-        del self._calls[call.call_id]
-        self._send_queue.send(encode_frame(FrameKind.CANCEL, call.method.number, call.call_id, b""))
+        if self._calls.pop(call.call_id, None) is not None:
+            self._send_queue.send(encode_frame(FrameKind.CANCEL, call.method.number, call.call_id, b""))
 
     def send_oneway(self, method: Method[Any, None], message: Any) -> bool:
         """Send a message unless too much waits.  Return whether it was sent."""

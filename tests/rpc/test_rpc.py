@@ -1,5 +1,6 @@
 """RPC between two nodes over loopback connections."""
 
+import math
 import random
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -211,8 +212,11 @@ def test_a_late_call_times_out_and_a_cancelled_one_is_cancelled_at_the_server() 
         await server.cancelled.wait()
         server.cancelled = trio.Event()
         with trio.move_on_after(0.05):
-            await peers.call(NodeId(2), SLOW, Ask("a"))
+            await peers.call(NodeId(2), SLOW, Ask("a"), timeout_s=math.inf)
         await server.cancelled.wait()
+        # The cancelled workers are not used again.
+        for _ in range(3):
+            assert await peers.call(NodeId(2), ECHO, Ask("wait")) == Answer("slowly wait")
 
     run(body)
 

@@ -76,11 +76,10 @@ class _Call(Pending[Any]):
     def lose(self, why: str = "the connection broke") -> None:
         self.reject(ReplyLost(why))
 
-    def _abort(self, raise_cancel: object) -> trio.lowlevel.Abort:
-        aborted = super()._abort(raise_cancel)
-        self.lose("cancelled")
-        self.on_cancel()
-        return aborted
+    def _cancelled(self) -> None:
+        if not self.is_settled:
+            self.lose("cancelled")
+            self.on_cancel()
 
 
 class Network:
