@@ -157,9 +157,7 @@ def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tu
 
 
 def _versions(blocks: Blocks, run: BlockEntry, rows: list[int]) -> list[Timestamp]:
-    if run.min_ts == run.max_ts:
-        return [run.max_ts] * len(rows)
-    versions: list[Timestamp] = blocks.versions(run)[rows].tolist() if len(rows) > FEW_KEYS else [blocks.version(run, row) for row in rows]
+    versions: list[Timestamp] = blocks.versions(run)[rows].tolist() if len(rows) > FEW_KEYS else blocks.versions_of(run, rows)
     return versions
 
 

@@ -11,8 +11,8 @@ Not here: the layout itself, and rows one by one (`row_codec`).
 """
 
 import itertools
-import struct
 from collections.abc import Mapping, Sequence
+from typing import cast
 
 import numpy as np
 import numpy.typing as npt
@@ -173,7 +173,6 @@ def encode_batch(shape: HeadShape, batch: pa.RecordBatch) -> list[bytes]:
     heads = np.zeros((rows, shape.head_bytes), np.uint8)
     heads[:, :LAYOUT_ID_BYTES] = np.frombuffer(shape.layout_id.to_bytes(LAYOUT_ID_BYTES, "little"), np.uint8)
     tails: list[pa.Array] = []
-    ends = np.zeros(rows, np.int64)
     for position, column in enumerate(shape.columns):
         array = checked(column, batch.column(position), position)
         if array.null_count:
@@ -183,25 +182,25 @@ def encode_batch(shape: HeadShape, batch: pa.RecordBatch) -> list[bytes]:
             data = fixed_bytes(column, array)
             heads[:, shape.offsets[position] : shape.offsets[position] + data.shape[1]] = data
         else:
-            tail = (lists_to_bytes(array) if column.kind is Kind.ARRAY else array.cast(pa.large_binary())).fill_null(b"")
-            ends = ends + np.diff(parts_of(tail)[0])
-            end_offset = shape.ends_offset + _END_BYTES * len(tails)
-            heads[:, end_offset : end_offset + _END_BYTES] = ends.astype("<u4").view(np.uint8).reshape(rows, _END_BYTES)
-            tails.append(tail)
+            tails.append((lists_to_bytes(array) if column.kind is Kind.ARRAY else array.cast(pa.large_binary())).fill_null(b""))
+    return joined_rows(shape, heads, tails)
+
+
+def joined_rows(shape: HeadShape, heads: Matrix, tails: Sequence[pa.Array]) -> list[bytes]:
+    """Return row values from their heads, which still lack the end offsets, and their variable columns, as large binaries without NULL."""
+    rows = len(heads)
+    ends = np.zeros(rows, np.int64)
+    for start, tail in zip(itertools.count(shape.ends_offset, _END_BYTES), tails):
+        ends = ends + np.diff(parts_of(tail)[0])
+        heads[:, start : start + _END_BYTES] = ends.astype("<u4").view(np.uint8).reshape(rows, _END_BYTES)
     if rows and int(ends.max()) >= 2**32:
         raise ValueRangeError("a row above 4 GiB")
     if not tails:
-        return [row for (row,) in struct.iter_unpack(f"{shape.head_bytes}s", heads.tobytes())]
-    return _joined(heads, tails)
-
-
-def _joined(heads: Matrix, tails: list[pa.Array]) -> list[bytes]:
+        return cast(list[bytes], heads.view(f"V{shape.head_bytes}").reshape(-1).tolist())
     bounds = np.arange(len(heads) + 1, dtype=np.int64) * heads.shape[1]
     head_array = pa.Array.from_buffers(pa.large_binary(), len(heads), [None, pa.py_buffer(bounds), pa.py_buffer(heads.reshape(-1))])
     whole = pc.binary_join_element_wise(head_array, *tails, pa.scalar(b"", pa.large_binary()))
-    bounds, data = parts_of(whole)
-    raw, cuts = data.tobytes(), bounds.tolist()
-    return [raw[start:end] for start, end in itertools.pairwise(cuts)]
+    return cast(list[bytes], whole.to_numpy(zero_copy_only=False).tolist())
 
 
 def checked(column: LayoutColumn, array: pa.Array, position: int) -> pa.Array:

@@ -226,14 +226,18 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
     view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
     rows_left, bytes_left = config.scan_rows_max, min(max(request.bytes_max, 1), config.scan_read_bytes_max)
     replies: list[ScanReply] = []
+    rows: Rows = replica.rows
+    has_block_intents = bool(replica.machine.provisional)
     for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
         if rows_max < 1 or span.start >= span.end:
             raise KvError(InvalidRequest(f"a scan of {rows_max} rows in {span.start.hex()} to {span.end.hex()}"))
         check_span_read(replica, span, ts, is_past=is_past)
         try:
-            if not is_past:
-                replica.machine.provisional.check_span_read(span, view)
-            keys, values, size, is_over = _first_rows(replica, span, view, reverse, min(rows_max, rows_left), bytes_left, request.only_keys)
+            if has_block_intents:
+                if not is_past:
+                    replica.machine.provisional.check_span_read(span, view)
+                rows = rows_seen_by(replica, view, span)
+            keys, values, size, is_over = _first_rows(rows, span, view, reverse, min(rows_max, rows_left), bytes_left, request.only_keys)
         except IntentsFoundError as error:
             raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
         if size > bytes_left and replies:
@@ -250,14 +254,14 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
 
 
 def _first_rows(
-    replica: Replica, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool
+    rows: Rows, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool
 ) -> tuple[list[bytes], list[bytes], int, bool]:
     """Return keys and values up to the limits, but at least one row; the bytes of the values; and whether it has reached the end."""
     keys: list[bytes] = []
     values: list[bytes] = []
     size = 0
     # A scan backwards knows the newest version of a row only when it has met the next one.
-    rows, chunk_rows = rows_seen_by(replica, view, span), min(rows_max + reverse, SCAN_CHUNK_ROWS)
+    chunk_rows = min(rows_max + reverse, SCAN_CHUNK_ROWS)
     for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
         keys += chunk_keys
         values += chunk_values

@@ -15,6 +15,7 @@ from bisect import bisect_right
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar, cast
 
+import msgspec
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
@@ -41,8 +42,7 @@ from dsdb.storage.columnar.format.key_run import KeyRun, Places, encode_keys
 from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.columnar.format.pages import ONE_PAGE, Page, concatenated
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, as_narrow_type, batch_of, cast_array, field_name, repeated
-from dsdb.storage.encoding.row_codec import codec_for
+from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, as_narrow_type, cast_array, repeated
 from dsdb.storage.engine.port import EngineSnapshot, Family, Reader
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, Span
@@ -51,10 +51,23 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 INDEX, BLOCK = Family.INDEX, Family.BLOCK
 _HISTORY_ROW_BYTES = 100
 """Memory of a version in a decoded history, besides its bytes."""
-FEW_ROWS = 512
-"""Up to this number of rows, reading each value is cheaper than decoding whole columns."""
+
+FEW_PAGES = 32
+"""More pages are read in one call of the engine.  That releases the GIL, which a busy thread may then keep for milliseconds."""
 
 T = TypeVar("T")
+
+
+class RunPages(msgspec.Struct, gc=False):
+    """The pages of one run that reads have needed so far.  They are one value of the cache, so a read looks them up once."""
+
+    keys: dict[int, KeyRun] = {}
+    """By number."""
+    pages: dict[int, Page] = {}
+    """Of versions and columns, by slot."""
+    builders: dict[int, RowBuilder] = {}
+    """By the place of the layout."""
+    size_bytes: int = 512
 
 
 class Blocks:
@@ -70,6 +83,8 @@ class Blocks:
         self._checks_sums = checks_sums
         """Whether to check the checksums of chunks, which takes a sixth of a scan.  Writers of blocks do.  Readers rely on the checksums of
         the engine, as they do for rows."""
+        self._last: tuple[BlockEntry, RunPages] | None = None
+        """The run that was read last."""
 
     @property
     def cache(self) -> ColumnCache | None:
@@ -119,21 +134,14 @@ class Blocks:
 
     # ---- Pages ----
 
-    def row_of(self, run: BlockEntry, key: bytes) -> int | None:
-        """Return the row of a key in a run; None if it has none."""
-        keys, first = self._key_page(run, bisect_right(run.fences, key))
-        row = keys.row_of(key)
-        return None if row is None else first + row
-
     def rows_of(self, run: BlockEntry, keys: Sequence[bytes]) -> tuple[list[int], list[int]]:
         """Return the positions of those keys that a run has, and their rows."""
-        places, rows, loaded = [], [], -1
+        places, rows, pages, shift = [], [], self._pages_of(run).keys, run.shifts.get(KEYS_SLOT, 0)
         for place, key in enumerate(keys):
-            if (number := bisect_right(run.fences, key)) != loaded:
-                (page, first), loaded = self._key_page(run, number), number
-            if (row := page.row_of(key)) is not None:
+            number = bisect_right(run.fences, key)
+            if (row := (pages.get(number) or self._key_page(run, number)[0]).row_of(key)) is not None:
                 places.append(place)
-                rows.append(first + row)
+                rows.append((number << shift) + row)
         return places, rows
 
     def lower(self, entry: BlockEntry, bound: bytes) -> int:
@@ -163,32 +171,41 @@ class Blocks:
 
     def _key_page(self, run: BlockEntry, number: int) -> tuple[KeyRun, int]:
         """Return a page of a run's keys, and its first row."""
-        if not run.fences:
-            return self.keys(run), 0
-        slot = KEYS_SLOT + number * PAGE_STEP
-        keys: KeyRun | None = self._cached(run, ("page", slot))
+        own = self._pages_of(run)
+        keys = own.keys.get(number)
         if keys is None:
-            keys = KeyRun([self._stored(run, slot)])
+            slot = KEYS_SLOT + number * PAGE_STEP
+            keys = KeyRun([self._stored(run, slot)]) if run.fences else self.keys(run)
             _require_page_rows(run, slot, keys.rows)
-            self._kept(run, ("page", slot), keys, keys.size_bytes)
-        return keys, number << run.shifts[KEYS_SLOT]
+            own.keys[number], own.size_bytes = keys, own.size_bytes + keys.size_bytes
+            self._kept(run, "pages", own, own.size_bytes)
+        return keys, number << run.shifts.get(KEYS_SLOT, 0)
 
-    def version(self, run: BlockEntry, row: int) -> Timestamp:
-        """Return the timestamp of a row of a run."""
+    def versions_of(self, run: BlockEntry, rows: Sequence[int]) -> list[Timestamp]:
+        """Return the timestamps of a few rows of a run."""
         if run.min_ts == run.max_ts:
-            return run.max_ts
-        number, within = divmod(row, 1 << run.shifts.get(VERSIONS_SLOT, ONE_PAGE))
-        slot = VERSIONS_SLOT + number * PAGE_STEP
-        page: Page | None = self._cached(run, ("page", slot))
-        if page is None:
-            page = self._page(run, slot)
-            self._kept(run, ("page", slot), page, page.size_bytes)
-        return Timestamp(page.value(within) & MAX_TIMESTAMP)
+            return [run.max_ts] * len(rows)
+        own, shift, versions = self._pages_of(run), run.shifts.get(VERSIONS_SLOT, ONE_PAGE), []
+        for row in rows:
+            if (slot := VERSIONS_SLOT + (row >> shift) * PAGE_STEP) not in own.pages:
+                self._load(run, own, [slot])
+            versions.append(Timestamp(own.pages[slot].value(row & (1 << shift) - 1) & MAX_TIMESTAMP))
+        return versions
 
-    def _page(self, run: BlockEntry, slot: int) -> Page:
-        page = Page.of(self._stored(run, slot))
-        _require_page_rows(run, slot, page.rows)
-        return page
+    def _pages_of(self, run: BlockEntry) -> RunPages:
+        if self._last is None or self._last[0] is not run:
+            self._last = run, (None if self._cache is None else self._cache.part(run, "pages")) or RunPages()
+        return self._last[1]
+
+    def _load(self, run: BlockEntry, own: RunPages, slots: Sequence[int]) -> None:
+        """Add pages of versions or columns to those of a run."""
+        keys = [chunk_key(run.last_key, slot) for slot in slots]
+        found = self.reader.multi_get(BLOCK, keys) if len(keys) > FEW_PAGES else [self.reader.get(BLOCK, key) for key in keys]
+        for slot, stored in zip(slots, found):
+            page = Page.of(check_chunk(run, slot, stored, self._checks_sums))
+            _require_page_rows(run, slot, page.rows)
+            own.pages[slot], own.size_bytes = page, own.size_bytes + page.size_bytes
+        self._kept(run, "pages", own, own.size_bytes)
 
     def _stored(self, entry: BlockEntry, slot: int) -> bytes:
         return check_chunk(entry, slot, self.reader.get(BLOCK, chunk_key(entry.last_key, slot)), self._checks_sums)
@@ -339,19 +356,17 @@ class Blocks:
         """Return the stored values of current rows."""
         if entry.runs and len(rows):
             return self._rows_of_runs(entry, np.asarray(rows, np.int64))
-        if len(rows) > FEW_ROWS:
-            return self._encoded_rows(entry, np.asarray(rows, np.int64))
-        few: Sequence[int] = rows.tolist() if isinstance(rows, np.ndarray) else rows
-        if not few:
+        wanted: Sequence[int] = rows.tolist() if isinstance(rows, np.ndarray) else rows
+        if not wanted:
             return []
         if len(entry.layouts) == 1:
-            return self._built_rows(entry, 0, few)
+            return self._built_rows(entry, 0, wanted)
         places = self.layout_places(entry).data
         built: dict[int, bytes] = {}
-        for place in sorted({places[row] for row in few}):
-            own = [row for row in few if places[row] == place]
+        for place in sorted({places[row] for row in wanted}):
+            own = [row for row in wanted if places[row] == place]
             built.update(zip(own, self._built_rows(entry, place, own)))
-        return [built[row] for row in few]
+        return [built[row] for row in wanted]
 
     def _rows_of_runs(self, entry: BlockEntry, rows: Places) -> list[bytes]:
         places, values = self._order(entry)[rows], np.empty(len(rows), object)
@@ -362,28 +377,15 @@ class Blocks:
         return cast(list[bytes], values.tolist())
 
     def _built_rows(self, run: BlockEntry, place: int, rows: Sequence[int]) -> list[bytes]:
-        """Return the stored values of few rows that have one of a run's layouts, from their pages."""
-        builder: RowBuilder = self._cached(run, ("rows", place)) or RowBuilder.of(run, place)
+        """Return the stored values of rows that have one of a run's layouts, from their pages."""
+        own = self._pages_of(run)
+        builder = own.builders.get(place) or own.builders.setdefault(place, RowBuilder.of(run, place))
         try:
-            return builder.values(rows)
+            return builder.values(rows, own.pages)
         except KeyError:
-            missing = builder.missing(rows)
-        builder.add({slot: self._page(run, slot) for slot in missing})
-        return self._kept(run, ("rows", place), builder, builder.size_bytes).values(rows)
-
-    def _encoded_rows(self, entry: BlockEntry, rows: npt.NDArray[np.int64]) -> list[bytes]:
-        """Return the stored values of many rows, by way of Arrow."""
-        chunks = self.chunks(entry, [zone.slot for zone in entry.zones])
-        layouts = self.layout_places(entry)[rows]
-        values = np.empty(len(rows), object)
-        for place, layout in enumerate(entry.layouts):
-            own = np.flatnonzero(layouts == place)
-            if len(own):
-                chosen = pa.array(rows[own])
-                arrays = [chunks[slot].array().take(chosen) for slot in entry.layout_slots[place]]
-                batch = batch_of(arrays, [field_name(column.column_id) for column in layout.columns], len(own))
-                values[own] = codec_for(layout).encode_batch(batch)
-        return cast(list[bytes], values.tolist())
+            missing = sorted(builder.slots(rows).difference(own.pages))
+        self._load(run, own, missing)
+        return builder.values(rows, own.pages)
 
 
 class SnapshotBlocks(Blocks):

@@ -1,6 +1,7 @@
-"""Builds the stored values of a few rows from the pages that have them, without decoding the other rows.
+"""Builds the stored values of rows from the pages that have them, without decoding the other rows.
 
-Each layout has one compiled loop over rows.  Most reads want very few rows, so it has no work before the first.
+    few rows, or scattered ones     one compiled loop over rows for each layout, which has no work before the first
+    many rows of each page          one step of NumPy or Arrow for each page
 
 Invariants:
 - The result is the same as that of `RowCodec.encode`.
@@ -9,19 +10,30 @@ Invariants:
 import struct
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
+from itertools import pairwise
 from typing import Any, TypeAlias, cast
 
 import msgspec
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
 
 from dsdb.storage.columnar.format.directory_entry import PAGE_STEP, BlockEntry
+from dsdb.storage.columnar.format.key_run import Places
 from dsdb.storage.columnar.format.pages import ONE_PAGE, Encoding, Page
+from dsdb.storage.encoding.row_batches import joined_rows
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
+from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape
 
 _AS_BYTES = {"f": "4s", "d": "8s", "iiq": "16s"}
 """Fixed columns whose chunks have the bytes of the row's head already."""
 
+FEW_ROWS = 160
+"""Up to this number of rows, and ROWS_FOR_PAGE more for each further page, the loop is faster."""
+ROWS_FOR_PAGE = 12
+
 _Build: TypeAlias = Callable[[Sequence[int], Mapping[int, Page], int, Sequence[int]], list[bytes]]
-"""Rows, and the fields `pages`, `least_shift` and `columns` of a `RowBuilder` ─▶ values."""
+"""Rows, pages by slot, and the fields `least_shift` and `columns` of a `RowBuilder` ─▶ values."""
 
 
 @lru_cache(maxsize=4096)
@@ -71,36 +83,76 @@ def _lines_of_column(position: int, letter: str) -> list[str]:
 
 
 class RowBuilder(msgspec.Struct, gc=False):
-    """For the rows of one layout in one run.  It holds the pages that were needed so far."""
+    """For the rows of one layout in one run."""
 
+    shape: HeadShape
     build: _Build
     columns: tuple[int, ...]
     """Slot, shift and mask of the first column of the layout, then of the second, and so on."""
     least_shift: int
     """Rows that are equal after this shift have the same pages."""
-    pages: dict[int, Page]
-    """By slot."""
-    size_bytes: int = 512
 
     @classmethod
     def of(cls, run: BlockEntry, place: int) -> "RowBuilder":
-        """Return a builder without pages for one of a run's layouts."""
+        """Return a builder for one of a run's layouts."""
         shifts = [run.shifts.get(slot, ONE_PAGE) for slot in run.layout_slots[place]]
-        least_shift = min(shifts, default=ONE_PAGE)
         masks = [(1 << min(shift, run.rows.bit_length())) - 1 for shift in shifts]
         columns = tuple([number for column in zip(run.layout_slots[place], shifts, masks) for number in column])
-        return cls(_compile(run.layouts[place]), columns, least_shift, {})
+        return cls(codec_for(run.layouts[place]).shape, _compile(run.layouts[place]), columns, min(shifts, default=ONE_PAGE))
 
-    def missing(self, rows: Sequence[int]) -> list[int]:
-        """Return the slots of the pages that it lacks for some rows."""
-        chunks = zip(self.columns[::3], self.columns[1::3])
-        return sorted({slot + (row >> shift) * PAGE_STEP for slot, shift in chunks for row in rows}.difference(self.pages))
+    def slots(self, rows: Sequence[int]) -> set[int]:
+        """Return the slots of the pages that have some rows."""
+        firsts, chunks = {row >> self.least_shift << self.least_shift for row in rows}, zip(self.columns[::3], self.columns[1::3])
+        return {slot + (row >> shift) * PAGE_STEP for slot, shift in chunks for row in firsts}
 
-    def add(self, pages: Mapping[int, Page]) -> None:
-        """Take pages, by slot."""
-        self.pages.update(pages)
-        self.size_bytes += sum([page.size_bytes for page in pages.values()])
+    def values(self, rows: Sequence[int], pages: Mapping[int, Page]) -> list[bytes]:
+        """Return the stored values of at least one row.  They should ascend or descend.  Raises KeyError if a page is missing."""
+        if len(rows) <= FEW_ROWS + ROWS_FOR_PAGE * (abs(rows[-1] - rows[0]) >> self.least_shift):
+            return self.build(rows, pages, self.least_shift, self.columns)
+        shape, places = self.shape, np.arange(rows.start, rows.stop, rows.step) if isinstance(rows, range) else np.array(rows, np.int64)
+        heads = np.zeros((len(rows), shape.head_bytes), np.uint8)
+        heads[:, :LAYOUT_ID_BYTES] = list(shape.layout_id.to_bytes(LAYOUT_ID_BYTES, "little"))
+        tails: list[pa.Array] = []
+        pieces = {shift: _by_page(places, shift) for shift in set(self.columns[1::3])}
+        for position, (start, stop) in enumerate(pairwise([*shape.offsets, shape.ends_offset])):
+            slot, shift = self.columns[3 * position : 3 * position + 2]
+            texts = []
+            for number, own, at in pieces[shift]:
+                page = pages[slot + number * PAGE_STEP]
+                valid = np.unpackbits(np.frombuffer(page.validity, np.uint8), bitorder="little")[at] if page.validity else None
+                if valid is not None:
+                    heads[own, LAYOUT_ID_BYTES + (position >> 3)] |= (valid ^ 1) << (position & 7)
+                if start < stop:
+                    fixed = _fixed_values(page, at, stop - start)
+                    heads[own, start:stop] = fixed if valid is None else fixed * valid[:, None]
+                else:
+                    texts.append(_texts(page, at, valid))
+            if texts:
+                tails.append(pa.concat_arrays(texts).cast(pa.large_binary()))
+        return joined_rows(shape, heads, tails)
 
-    def values(self, rows: Sequence[int]) -> list[bytes]:
-        """Return the stored values of rows.  Raises KeyError if a page is missing."""
-        return self.build(rows, self.pages, self.least_shift, self.columns)
+
+def _by_page(rows: Places, shift: int) -> list[tuple[int, slice, Places]]:
+    """Divide rows where their page changes.  Return for each piece its page, its place among the rows, and its rows within the page."""
+    numbers, within = rows >> shift, rows & (1 << shift) - 1
+    cuts = [0, *(np.flatnonzero(numbers[1:] != numbers[:-1]) + 1).tolist(), len(rows)]
+    return [(numbers.item(begin), slice(begin, end), within[begin:end]) for begin, end in pairwise(cuts)]
+
+
+def _fixed_values(page: Page, rows: Places, width: int) -> npt.NDArray[np.uint8]:
+    """Return values as they stand in the heads of their rows, one in each row of a matrix; anything for NULL."""
+    if page.encoding is not Encoding.INTEGERS:
+        raw: npt.NDArray[np.uint8] = np.frombuffer(page.data, np.uint8).reshape(page.rows, -1)[rows, :width]
+        return raw
+    numbers = page.numbers[rows].astype("<i8") + page.least
+    # A page has the small values of a wide decimal as integers.
+    words = np.stack([numbers, numbers >> 63], axis=1) if width > numbers.itemsize else numbers[:, None]
+    return words.view(np.uint8)[:, :width]
+
+
+def _texts(page: Page, rows: Places, valid: npt.NDArray[np.uint8] | None) -> pa.Array:
+    """Return values of variable length; empty ones for NULL."""
+    assert page.offsets is not None, "a column of variable length has them"
+    values = pa.Array.from_buffers(pa.binary(), len(page.offsets) - 1, [None, pa.py_buffer(page.offsets), pa.py_buffer(page.data)])
+    at = page.numbers[rows] if page.encoding is Encoding.DICTIONARY else rows
+    return values.take(pa.array(at)) if valid is None else values.take(pa.array(at, mask=valid == 0)).fill_null(b"")

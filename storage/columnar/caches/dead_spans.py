@@ -19,10 +19,12 @@ For the event loop only.
 
 from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from operator import attrgetter
 from typing import NamedTuple
+
+import msgspec
 
 from dsdb.storage.columnar.format.directory_entry import first_key_of
 from dsdb.storage.engine.batch import Change, RecordedBatch
@@ -54,7 +56,7 @@ class DeadSpan(NamedTuple):
     since: Timestamp
 
 
-class KnownDeadSpans(NamedTuple):
+class KnownDeadSpans(msgspec.Struct, frozen=True):
     """The dead spans of one state of the engine.  Later writes do not change them."""
 
     spans: Sequence[DeadSpan]
@@ -72,10 +74,13 @@ class KnownDeadSpans(NamedTuple):
         places = _overlapping(self.spans, *span)
         return (dead for dead in map(self.spans.__getitem__, reversed(places) if reverse else places) if dead.since <= ts)
 
-    def remaining(self, span: Span, ts: Timestamp, *, reverse: bool = False) -> Iterator[Span]:
-        """Yield the parts of a span that may have rows at `ts` or changes after it."""
+    def remaining(self, span: Span, ts: Timestamp, *, reverse: bool = False) -> Iterable[Span]:
+        """Return the parts of a span that may have rows at `ts` or changes after it."""
+        return self._between(span, ts, reverse) if self.spans or span.start >= span.end else (span,)
+
+    def _between(self, span: Span, ts: Timestamp, reverse: bool) -> Iterator[Span]:
         start, end = span
-        for dead in self.within(span, ts, reverse=reverse) if self.spans else ():
+        for dead in self.within(span, ts, reverse=reverse):
             part = Span(dead.end, end) if reverse else Span(start, dead.start)
             if not part.is_empty:
                 yield part

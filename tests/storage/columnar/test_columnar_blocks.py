@@ -16,8 +16,9 @@ from hypothesis import HealthCheck, given, settings
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
-from dsdb.storage.columnar.blocks.block import BLOCK, FEW_ROWS, INDEX, Blocks
+from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import BLOCK_ROWS_MAX
+from dsdb.storage.columnar.blocks.row_builder import FEW_ROWS
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import KEY_VERSIONS_MAX, fold

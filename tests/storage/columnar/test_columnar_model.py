@@ -12,6 +12,7 @@ from hypothesis import HealthCheck, given, settings
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
+from dsdb.storage.columnar.blocks import row_builder
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
@@ -67,6 +68,8 @@ def few_rows() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch, small_pages():
         patch.setattr(point_reads, "FEW_KEYS", 3)
         patch.setattr(merge, "FEW_ROWS_SHARE", 2)
+        patch.setattr(row_builder, "FEW_ROWS", 2)
+        patch.setattr(row_builder, "ROWS_FOR_PAGE", 0)
         yield
 
 

@@ -128,7 +128,7 @@ def test_cached_pages_of_columns_give_the_garbage_collector_no_work(table: Table
     blocks = Blocks(table.engine, cache := ColumnCache())
     run = blocks.entry_at(SPAN.start).runs[0]
     blocks.row_values(run, range(0, run.rows, 100))
-    pages = cache.part(run, ("rows", 0)).pages
+    pages = cache.part(run, "pages").pages
     assert cache.size_bytes > 30 * run.rows
     assert not any(gc.is_tracked(each) for page in pages.values() for each in (page, page.numbers, page.data, page.offsets))
 
