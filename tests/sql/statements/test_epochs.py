@@ -180,6 +180,7 @@ def test_a_change_that_ends_no_epoch_is_found():
 @pytest.mark.parametrize("ends_epochs", [True, False])
 def test_new_statistics_reach_a_cached_tree_by_the_epoch(ends_epochs):
     async def main():
+        await database.found()
         session, explain = SessionState(), "EXPLAIN SELECT * FROM u WHERE id > 1"
         await database.run(session, "CREATE TABLE u (id INT PRIMARY KEY); INSERT INTO u VALUES (1), (2), (3)")
         before = [(await database.run(session, explain))[0][1] for _ in range(2)][-1]
