@@ -11,7 +11,7 @@ from dsdb.rpc.frames import FrameKind
 from dsdb.rpc.method import Method
 from dsdb.rpc.send_queue import SendQueue
 from dsdb.store.replica.replica import Replica
-from dsdb.store.store import Store
+from dsdb.store.requests.request_server import RequestServer
 
 MESSAGES, REQUESTS, COMMANDS = "messages", "requests", "Raft commands"
 """A count is named by one of these, a colon, and a kind.  Messages pass between nodes; requests are all that stores serve."""
@@ -47,8 +47,8 @@ def counting() -> Iterator[Callable[[], Counter[str]]]:
     with contextlib.ExitStack() as stack:
         stack.enter_context(counted(SendQueue, "send", frames, lambda frame: bytes(frame[4:7])))
         stack.enter_context(counted(Replica, "propose", commands, type))
-        for name in ("try_serve", "try_start", "serve"):
-            stack.enter_context(counted(Store, name, requests, type))
+        for name in ("try_start", "serve"):
+            stack.enter_context(counted(RequestServer, name, requests, type))
         yield read
 
 

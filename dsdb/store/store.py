@@ -37,7 +37,7 @@ from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import LockEntry
 from dsdb.store.concurrency.wait_graph import WaitGraph
-from dsdb.store.evaluation.evaluate import EvaluationBlocked, Started
+from dsdb.store.evaluation.evaluate import EvaluationBlocked
 from dsdb.store.identity import StoreIdentity, check_identity, create_store
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.leases.intent_scanner import IntentScanner
@@ -136,6 +136,8 @@ class Store(LoopEvents):
         self.ticker = Ticker(self._context, self._replicas, self._loop, self.closed_timestamps)
         self._lock_handover = LockHandover(self._context, self._loop.outbox)
         self._serving = RequestServer(self._context, self._replicas)
+        self.try_serve, self.try_start = self._serving.try_serve, self._serving.try_start
+        """Serve a request that needs no wait; None means that it needs `serve`.  A write is answered within `proposal_timeout_s`."""
         self.abandoned_txns = AbandonedTxns(self._context, self._replicas)
         self._splitter = RangeSplitter(self._context, self._replicas, self._serving)
         self._sender = SnapshotSender(self._context, self._replicas, self._loop, transport)
@@ -254,20 +256,6 @@ class Store(LoopEvents):
         self.on_descriptor(replica)
 
     # ---- Requests ----
-
-    def try_serve(self, request: Request) -> Reply | None:
-        """Serve a read that needs no wait.  Returns None if it needs one: call `serve` then.  Raises KvError."""
-        try:
-            return self._serving.try_serve(request)
-        except (StorageError, EvaluationBlocked) as error:
-            raise self._repairing.on_read_error(request.range_id, error) from error
-
-    def try_start(self, request: Request) -> Started:
-        """Do the same as `try_serve`, but also propose a small write.  Its reply arrives within `proposal_timeout_s`."""
-        try:
-            return self._serving.try_start(request)
-        except (StorageError, EvaluationBlocked) as error:
-            raise self._repairing.on_read_error(request.range_id, error) from error
 
     async def serve(self, request: Request) -> Reply:
         """Serve any request.  Raises KvError.  Cancelling it does not undo a command that was already proposed."""

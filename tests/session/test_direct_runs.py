@@ -54,11 +54,12 @@ class Scene:
     async def hold(self, message, kind=ReadRequest | CommitRequest):
         """Send a statement, and hold its reply back.  Return a function that delivers the reply, or an error."""
         store, held, gate = self.parts.store, Pending(), Pending()
+        try_start = store.try_start
 
         def start(request):
             if not (isinstance(request, kind) and trio.lowlevel.in_trio_task() and is_session(trio.lowlevel.current_task())):
-                return type(store).try_start(store, request)
-            del store.try_start
+                return try_start(request)
+            store.try_start = try_start
             started = store.try_start(request)
             if isinstance(started, Pending):
                 started.when_settled(lambda _: held.settle(started.result()))

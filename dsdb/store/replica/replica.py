@@ -102,8 +102,8 @@ class StagedSnapshot:
 class Replica(Leaseholder):
     """One replica of this store."""
 
-    has_blocks: bool
-    """The range may have columnar blocks.  If False, only the row storage is read, so a wrong False would lose rows."""
+    rows: CachedRows
+    """A reader of the current rows, in row storage and blocks.  Do not use it across an await."""
 
     def __init__(self, context: StoreContext, replica_id: ReplicaId, state: ReplicatedState) -> None:
         """Load the replica from the engine.
@@ -178,9 +178,13 @@ class Replica(Leaseholder):
             self.has_blocks = True
 
     @property
-    def rows(self) -> CachedRows:
-        """Return a reader of the current rows, in row storage and blocks.  Do not use it across an await."""
-        return self.context.folded_rows if self.has_blocks else self.context.delta_rows
+    def has_blocks(self) -> bool:
+        """Whether the range may have columnar blocks.  If False, scans read only the row storage, so a wrong False would lose rows."""
+        return self.rows is self.context.folded_rows
+
+    @has_blocks.setter
+    def has_blocks(self, has_blocks: bool) -> None:
+        self.rows = self.context.folded_rows if has_blocks else self.context.delta_rows
 
     def rows_of(self, snapshot: EngineSnapshot) -> Rows:
         """Return a reader of the rows in an engine snapshot that was taken just now."""

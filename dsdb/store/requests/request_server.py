@@ -3,8 +3,7 @@
     serve ─▶ replica ─▶ lease ─▶ [low water] ─▶ latches ─▶ evaluate (`evaluate`) ─▶ propose ─▶ applied ─▶ reply
                                                   ▲           └─▶ foreign intents ─▶ release latches ─▶ clear them (`conflicts`) ─┐
                                                   └───────────────────────────────────────────────────────────────────────────────┘
-    try_serve ─▶ reads, if nothing has to be waited for
-    try_start ─▶ the same, and small writes up to their proposal: they need no task
+    try_start ─▶ reads, and small writes up to their proposal, if nothing has to be waited for: they need no task
 
 Invariants:
 - Every wait has a limit: for latches, low water, timestamps, foreign intents and proposals.
@@ -13,7 +12,7 @@ Invariants:
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 import trio
@@ -45,6 +44,7 @@ from dsdb.kv.requests import (
     VouchReply,
     VouchRequest,
 )
+from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
@@ -70,6 +70,7 @@ from dsdb.store.transactions.conflicts import IntentClearer
 
 READS_AT_ONCE = 64
 """Short spans refreshed without a pause: some milliseconds."""
+_SERVED_AT_ONCE = (ReadRequest, LockedReadRequest, ScanRequest, UnlockRequest, KeepLocksRequest, RefreshRequest)
 READ_TS_AGE_MAX = from_milliseconds(100)
 """A commit at an older read timestamp would make its rows seem older than they are."""
 
@@ -127,42 +128,39 @@ class RequestServer:
         return replica
 
     def try_serve(self, request: Request) -> Reply | None:
-        """Serve a read if nothing has to be waited for; return None if it must go through `serve`.  Raises KvError."""
-        try:
-            if isinstance(request, ReadRequest):
-                replica = self.replica(request.range_id, request)
-                ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
-                return None if ts is None else evaluate.read(replica, request, ts)
-            if isinstance(request, ScanRequest):
-                replica = self.replica(request.range_id, request)
-                ts = self._scan_ts(request)
-                return None if ts is None else evaluate.scan(replica, request, ts)
-            if isinstance(request, LockedReadRequest):
-                return self._lock_requests.try_read(self.replica(request.range_id, request), request)
-            if isinstance(request, (UnlockRequest, KeepLocksRequest)):
-                return self._lock_requests.serve_at_once(self.replica(request.range_id, request), request)
-            if isinstance(request, RefreshRequest) and len(request.spans) <= READS_AT_ONCE and _has_only_keys(request):
-                evaluate.refresh(self.replica(request.range_id, request), request)
-                return RefreshReply()
-        except (Blocked, IntentConflict):
-            return None
-        return None
+        """Do as `try_start`, but propose nothing."""
+        return None if type(request) in self._starters else cast(Reply | None, self.try_start(request))
 
     def try_start(self, request: Request) -> Started:
-        """Serve a request as `try_serve` does, or propose its command, if nothing has to be waited for before that.  Raises KvError."""
+        """Serve a read, or propose a small write, if nothing has to be waited for.  Return None if it needs `serve`.  Raises KvError."""
         start = self._starters.get(type(request))
-        if start is None:
-            return self.try_serve(request)
+        if start is None and not isinstance(request, _SERVED_AT_ONCE):
+            return None
         replica = self.replica(request.range_id, request)
-        if replica.low_water_term == replica.lease_term != 0:
-            try:
-                started = start(replica, request)
-            except (IntentConflict, LockConflict):
-                started = None
-            if started is not None:
-                return started
-        replica.requests -= 1  # `serve` counts it again
-        return None
+        started: Started = None
+        try:
+            if start is not None:
+                started = start(replica, request) if replica.low_water_term == replica.lease_term != 0 else None
+            elif isinstance(request, ReadRequest):
+                ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
+                started = None if ts is None else evaluate.read(replica, request, ts)
+            elif isinstance(request, LockedReadRequest):
+                started = self._lock_requests.try_read(replica, request)
+            elif isinstance(request, ScanRequest):
+                ts = self._scan_ts(request)
+                started = None if ts is None else evaluate.scan(replica, request, ts)
+            elif isinstance(request, (UnlockRequest, KeepLocksRequest)):
+                started = self._lock_requests.serve_at_once(replica, request)
+            elif isinstance(request, RefreshRequest) and len(request.spans) <= READS_AT_ONCE and _has_only_keys(request):
+                evaluate.refresh(replica, request)
+                started = RefreshReply()
+        except (Blocked, IntentConflict, LockConflict):
+            pass
+        except StorageError as error:
+            raise self._context.on_unreadable(request.range_id, error) from error
+        if started is None:
+            replica.requests -= 1  # `serve` counts it again
+        return started
 
     async def serve(self, request: Request) -> Reply:
         """Serve any request.  Raises KvError."""
