@@ -99,9 +99,9 @@ class Frame(msgspec.Struct, eq=False):
         session, catalog = execution.session, (execution.outermost or execution).catalog
         return (session.epoch if session.epoch.catalog is catalog else begin_epoch(session, None, catalog, execution.services)).stamp
 
-    def values_in(self, context: object) -> Sequence[Datum] | None:
-        """Return the statement values, unless the frame has left a context."""
-        return self.execution.session.statement_values() if self.context() == context else None
+    def statement_values(self) -> tuple[Datum, ...]:
+        """Return the values that end the parameters of its statements."""
+        return self.execution.session.statement_values()
 
     def scalar(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
         """Return the plan of `SELECT expression` for the types of some parameters.  Raises SqlErrors."""
@@ -113,13 +113,13 @@ class Frame(msgspec.Struct, eq=False):
             known = self.scalar(statement, parameters)
             if known.compute is None:
                 return None
-            values = known.values(parameters, self.execution.session.statement_values())
-            return None if are_heavy(values) and not self._take_long_arrays(values) else (known.type, known.compute((), values))
+            values = known.values(parameters, self.statement_values())
+            return None if are_heavy(values) and not self.takes_heavy(values) else (known.type, known.compute((), values))
         except SqlError as error:
             error.position = None
             raise
 
-    def _take_long_arrays(self, values: Sequence[Datum]) -> bool:
+    def takes_heavy(self, values: Sequence[Datum]) -> bool:
         """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
         items = sum([len(value) for value in values if isinstance(value, tuple | ShapedArray)])
         if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if not isinstance(value, tuple | ShapedArray)]):
@@ -170,6 +170,7 @@ class Frame(msgspec.Struct, eq=False):
             raise InvalidTransactionTerminationError("invalid transaction termination")
         if nesting.subtransactions:
             raise InvalidTransactionTerminationError(f"cannot {'commit' if commit else 'roll back'} while a subtransaction is active")
+        nesting.steps += 1
         await nesting.control.end_transaction(commit=commit, chain=chain)
         for execution in self.execution.outwards():
             execution.take_transaction_of(self.execution.root)

@@ -36,15 +36,15 @@ STEPS_PER_CALL_MAX = 32
 
 
 class SharedCalls(msgspec.Struct, eq=False):
-    """A step that only waits for functions in SQL and PL/pgSQL.  is_tried: no call has done more than to read yet."""
+    """Work for a row that only waits for functions in SQL and PL/pgSQL.  is_tried: no call has done more than to read yet."""
 
-    step: Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
+    evaluate: Callable[[Row, Run], Awaitable[Any]]
     is_volatile: bool
     is_tried: bool = True
 
 
-def shared_calls(step: Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]], scalars: Sequence[Scalar]) -> SharedCalls | None:
-    """Return the step of some planned scalars as one whose calls may share requests; None if they cannot."""
+def shared_calls(evaluate: Callable[[Row, Run], Awaitable[Any]], scalars: Sequence[Scalar]) -> SharedCalls | None:
+    """Take the function that evaluates some planned scalars; None if their calls cannot share requests."""
     calls = [routine_of(node) for node in own_nodes(*scalars) if isinstance(node, PlannedQuery) or is_awaited(node)]
     routines = [call.routine for call in calls if call is not None]
     if len(routines) < len(calls) or any(
@@ -53,40 +53,42 @@ def shared_calls(step: Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]],
         return None
     # Volatile functions read at another snapshot than the others.
     kinds = {each.volatility == "v" for each in routines}
-    return SharedCalls(step, *kinds) if len(kinds) == 1 else None
+    return SharedCalls(evaluate, *kinds) if len(kinds) == 1 else None
 
 
 class CallsAhead(msgspec.Struct, eq=False):
-    """The step for one batch.  found: the results of the next rows, the last first; steps: of the nesting when they were complete."""
+    """The calls for one batch.  found: the results of the next rows, the last first; steps: of the nesting when they were complete."""
 
     calls: SharedCalls
     rows: Sequence[Row]
     run: Run
     at: int = -1
-    found: list[Sequence[Row]] = []
+    found: list[Any] = []
     steps: int = 0
 
-    async def next(self, wanted: int) -> Sequence[Row]:
-        """Return the step's result for the next row."""
-        calls, execution = self.calls, self.run.execution
-        self.at += 1
-        if self.found and (nesting := execution.attempt.nesting) is not None and nesting.steps != self.steps:
-            self.found, calls.is_tried = [], False
-        if not self.found and execution.calls_ahead and calls.is_tried and wanted > 1 and self.at + 1 < len(self.rows):
-            self.found = (await self._try(self.rows[self.at : self.at + min(wanted, RUNS_MAX)]))[::-1]
-            execution.calls_ahead = bool(self.found)
-        return self.found.pop() if self.found else await calls.step((self.rows[self.at],), self.run)
+    async def next(self, wanted: int) -> Any:
+        """Return the result for the next row."""
+        calls, execution, self.at = self.calls, self.run.execution, self.at + 1
+        # The first nested statement releases the catalogue, for which it needs the snapshot of the outermost one.  So it runs alone.
+        if execution.calls_ahead and (nesting := execution.attempt.nesting) is not None and nesting.has_left_catalog:
+            if self.found and nesting.steps != self.steps:
+                self.found, calls.is_tried = [], False
+            if not self.found and calls.is_tried and wanted > 1 and self.at + 1 < len(self.rows):
+                self.found = (await self._try(self.rows[self.at : self.at + min(wanted, RUNS_MAX)], nesting))[::-1]
+                execution.calls_ahead = bool(self.found)
+            if self.found:
+                return self.found.pop()
+        return await calls.evaluate(self.rows[self.at], self.run)
 
-    async def _try(self, rows: Sequence[Row]) -> list[Sequence[Row]]:
+    async def _try(self, rows: Sequence[Row], nesting: Nesting) -> list[Any]:
         execution, reading, is_volatile = self.run.execution, self.run.fork(), self.calls.is_volatile
         session, audit = execution.session, execution.services.audit
         if session.reads_past or session.epoch.is_guarded or is_statement_heavy() or (audit is not None and audit.is_on):
             return []
-        nesting = execution.attempt.nesting = execution.attempt.nesting or Nesting()
-        reading.reader = execution.whole_txn if is_volatile else execution.txn
+        reading.reader = txn = execution.root.whole_txn if is_volatile else execution.txn
         nesting.reader, nesting.steps_max = _CallReader(session, nesting), nesting.steps + STEPS_PER_CALL_MAX * len(rows)
         try:
-            with in_formats(session.settings.formats), execution.whole_txn.nested_statement() if is_volatile else nullcontext():
+            with in_formats(session.settings.formats), txn.nested_statement() if is_volatile else nullcontext():
                 found = await in_lockstep([self._call(row) for row in rows], reading)
         except (OutOfStepError, TableChangedError, SqlError) as error:
             if isinstance(error, SqlError) and not is_catchable(error):
@@ -99,8 +101,8 @@ class CallsAhead(msgspec.Struct, eq=False):
         self.steps = nesting.steps
         return found
 
-    async def _call(self, row: Row) -> Sequence[Row]:
-        found = await self.calls.step((row,), self.run)
+    async def _call(self, row: Row) -> Any:
+        found = await self.calls.evaluate(row, self.run)
         if is_statement_heavy():
             raise OutOfStepError  # the memory of large results counts only when the consumer has them
         return found

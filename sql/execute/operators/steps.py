@@ -47,8 +47,14 @@ def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequenc
     width = 1 if has_effects(scalars) else RUNS_MAX if any(subplan.arguments.columns for subplan in subplans) else width
     # The first row runs the uncorrelated sub-queries alone, or each row of its batch would.
     first = width if all(subplan.arguments.columns for subplan in subplans) else 1
+    calls = shared_calls(evaluate, scalars)
 
     async def values(rows: Sequence[Row], run: Run) -> list[Any]:
+        if len(rows) == 1:
+            return [await evaluate(rows[0], run)]
+        if calls is not None:
+            ahead = CallsAhead(calls, rows, run)
+            return [await ahead.next(ALL) for _ in rows]
         found: list[Any] = []
         while len(found) < len(rows):
             found += await for_each(rows[len(found) : len(found) + (width if found else first)], run, evaluate)
@@ -94,7 +100,7 @@ def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Comp
 def write_step(step: Step, rows: str, columns: Sequence[str], pipeline: Pipeline, flow: Flow, lazy: Sequence[Scalar]) -> None:
     """Write the call of a step for some rows.  columns: of its results.  lazy: its scalars, if they have effects."""
     source, row = pipeline.source, pipeline.source.local("row")
-    if lazy and (calls := shared_calls(step, lazy)) is not None:
+    if lazy and (calls := shared_calls(lambda each, run: step((each,), run), lazy)) is not None:
         ahead = source.assign(f"{source.bind(CallsAhead, 'ahead')}({source.bind(calls, 'calls')}, {rows}, run)", "ahead")
         call = f"{ahead}.next({flow.wanted})"
     else:

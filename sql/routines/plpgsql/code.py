@@ -1,7 +1,7 @@
 """Turns the statements of a body into Python functions.
 
     FOR i IN 1..n LOOP       for v[2] in turns:
-        s := s + i;              if parameters or (parameters := values_in(context)):      is its plan still valid?
+        s := s + i;              if seen == nesting.steps or …:                            is its plan still valid?
     END LOOP                         … x = a + b
                                  else:
                                      x = await code.evaluate(run, expression, INT)         plans it if need be
@@ -14,7 +14,7 @@ between two turns, because its variables are in the `Activation`.
 
 Invariants:
 - An inlined scalar runs only while the context and the types of its records are those that it was bound for, and its values are short.
-- After each `await` the function checks the context again.
+- Only nested statements and the end of a transaction change the context.  After these the function compares it again.
 - A loop returns to `Piece.turn` after some milliseconds of work.
 """
 
@@ -28,6 +28,7 @@ import msgspec
 
 from dsdb.sql.bind.statements.nested import assignment_to
 from dsdb.sql.errors import SqlError
+from dsdb.sql.ir import scalars
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, Scalar
@@ -141,7 +142,7 @@ class PieceWriter:
 
     def function(self, step: Step) -> Any:
         """Write some statements, and compile the function."""
-        self.source.line("v, t, pace, parameters = run.values, run.types, run.pace, None")
+        self.source.line("v, t, pace, nesting, parameters = run.values, run.types, run.pace, run.frame.nesting, (); seen = nesting.steps")
         if self._loop is None:
             step.write(self)
         else:
@@ -161,7 +162,7 @@ class PieceWriter:
     def call(self, function: Callable[..., Awaitable[Any]], *terms: str) -> None:
         """Write the call of an ordinary function with the activation and some terms.  Its result is in `result`."""
         call = f"{self.source.bind(function, 'function')}({', '.join(['run', *terms])})"
-        self.source.line(f"pace.work += {STEP_WORK}; result = await {call}; parameters = None")
+        self.source.line(f"pace.work += {STEP_WORK}; result = await {call}")
 
     def call_piece(self, function: Callable[..., Awaitable[Jump | None]], end: Jump | None, *terms: str) -> None:
         """Write a call that may return a jump, and pass that on unless it is the one to the end of the call."""
@@ -178,9 +179,9 @@ class PieceWriter:
         asked = f"{result} = await code.evaluate(run, {source.bind(expression, 'expression')}, {source.bind(target, 'type')})"
         with suppress(SqlError):
             if self._types is not None and self._inline(expression, self._types, target, result):
-                source.line(f"else: {asked}; parameters = None")
+                source.line(f"else: {asked}")
                 return result
-        source.line(f"{asked}; parameters = None")
+        source.line(asked)
         return result
 
     def _inline(self, expression: Expression, types: Sequence[SqlType], target: SqlType | None, result: str) -> bool:
@@ -199,10 +200,12 @@ class PieceWriter:
         slots = [each.variable.slot for each in expression.references]
         reads = [f"v[{slot}]" if at is None else f"(v[{slot}] and v[{slot}][{at}])" for slot, (_, at) in zip(slots, places)]
         flexible = sorted({each.variable.slot for each in expression.references if each.variable.is_flexible})
-        tests = [f"(parameters or (parameters := run.frame.values_in({source.bind(frame.context(), 'context')})))"]
+        tests = [f"(seen == nesting.steps or run.frame.context() == {source.bind(frame.context(), 'context')} and (seen := nesting.steps))"]
         tests += [f"t[{slot}] == {source.bind(types[slot], 'type')}" for slot in flexible]
         tests += [f"len({read} or ()) <= {most}" for read, (given, _) in zip(reads, places) if (most := LENGTHS_MAX.get(given.kind))]
         with source.block(f"if {' and '.join(tests)}"):
+            if any(map(_takes_statement_values, nodes)):
+                source.line("parameters = run.frame.statement_values()")
             term = self._scalar(scalar, reads)
             source.line(f"{result} = {term}" if target is not None else f"{result} = {source.bind(type_, 'type')}, {term}")
             if target is not None and cast is not None:
@@ -218,6 +221,10 @@ class PieceWriter:
 
 def _is_quick(node: Scalar) -> bool:
     return node.type.kind not in (*LENGTHS_MAX, Kind.DECIMAL) and not (isinstance(node, Call) and node.overload.inline is None)
+
+
+def _takes_statement_values(node: Scalar) -> bool:
+    return bool(node.compute or node.domain_test) if isinstance(node, Call) else isinstance(node, scalars.Parameter) and node.number < 1
 
 
 def awaiting(function: Callable[..., Awaitable[object]], *expressions: Expression) -> Step:

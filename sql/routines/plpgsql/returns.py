@@ -13,6 +13,8 @@ from dsdb.sql.routines.plpgsql.variables import converted, nulls_of, opened
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.types.sql_type import RECORD, TEXT, TRIGGER, UNKNOWN, VOID, SqlType, array_of, plain_type
 
+_OF_TRIGGER = "returned row structure does not match the structure of the triggering table"
+
 
 def outputs_of(run: Activation, unit: Unit) -> Any:
     """Return the present values of the output arguments, as the routine's result."""
@@ -41,7 +43,9 @@ def compile_return(statement: syntax.Return, scope: Scope) -> Step:
     async def return_value(run: Activation, type_: SqlType, value: Any) -> None:
         if is_trigger:
             trigger = run.frame.trigger
-            run.result = value if trigger is not None and type_ is trigger.row_type else await _trigger_row(run, type_, value)
+            assert trigger is not None, "as `PlpgsqlBody` checks"
+            if value is not None and (trigger.level == "ROW" or not type_.is_row):
+                run.result = value if type_ == trigger.row_type else await _returned_row(run, type_, value, trigger.row_type, _OF_TRIGGER)
         elif not is_row:
             run.place = " while casting return value to function's return type"
             run.result = value if type_ == result else await converted(run, value, type_, result)
@@ -93,16 +97,6 @@ async def _returned_row(run: Activation, type_: SqlType, value: Any, result: Sql
     if value is not None and type_.fields is not None and result.fields is not None and type_ != result:
         _check_structure(type_.fields.types, result.fields.types, mismatch)
     return await converted(run, value, type_, result)
-
-
-async def _trigger_row(run: Activation, type_: SqlType, value: Any) -> Any:
-    trigger = run.frame.trigger
-    assert trigger is not None
-    if trigger.level != "ROW" and (value is None or type_.is_row):
-        return None
-    return await _returned_row(
-        run, type_, value, trigger.row_type, "returned row structure does not match the structure of the triggering table"
-    )
 
 
 def _check_returns_set(statement: syntax.Return | syntax.ReturnQuery, unit: Unit, what: str) -> None:

@@ -102,7 +102,7 @@ def variable_target(variable: Variable) -> Target:
             if value is not None:
                 raise DatatypeMismatchError("cannot assign non-composite value to a record variable")
             type_ = declared if run.frame.trigger is None else run.types[slot]
-        elif is_record and type_ is not run.types[slot] and _count_fields(type_) > FIELDS_MAX:
+        elif is_record and type_ != run.types[slot] and _count_fields(type_) > FIELDS_MAX:
             raise ProgramLimitError(f'record "{variable.name}" would have more than {FIELDS_MAX} fields, with those of its nested rows')
         elif not is_flexible and type_ is not declared:
             type_, value = declared, value if type_ == declared else await converted(run, value, type_, declared)

@@ -41,7 +41,7 @@ from dsdb.sql.session.state.result import Notice, Parameter, Result, type_of_par
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 from dsdb.storage.datum import Datum
 
@@ -94,9 +94,9 @@ class _Function:
             self._called[key] = _Function(call, self.catalog, None if self.is_fixed else self.session)
         return self._called[key]
 
-    def plan(self, statement: NestedStatement, types: tuple[SqlType, ...]) -> _Plan:
+    def plan(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> _Plan:
         """Return the plan of a query.  Raises SqlErrors."""
-        key = (statement.parsed.key, types)
+        key = (statement.parsed.key, types := tuple(map(type_of_parameter, parameters)))
         if key not in self._plans:
             binder = StatementBinder(self.catalog, self.session, compile_call, types, len(types))
             binder.context.is_fixed = self.is_fixed
@@ -110,9 +110,13 @@ class _Function:
             if any(isinstance(each, EngineQuery | EngineStep) for each in walk_plan(root)):
                 raise _cannot_wait(self.call.routine)
             compute, type_ = compile_single_value(query), query.columns[0].type if query.columns else UNKNOWN
-            scalar = CachedScalar(key, type_, None if compute is None else query.only_value, compute, lambda *_: ())
+            scalar = CachedScalar(key, type_, None if compute is None else query.only_value, compute, _values)
             self._plans[key] = _Plan(query.columns, compile_operator(root), scalar)
         return self._plans[key]
+
+
+def _values(parameters: Sequence[Parameter], last: tuple[Datum, ...]) -> tuple[Datum, ...]:
+    return (*map(value_of_parameter, parameters), *last)
 
 
 def _session_for(routine: RoutineDescriptor, catalog: Catalog, caller: Session | None) -> SessionState:
@@ -138,7 +142,7 @@ def _cannot_wait(routine: RoutineDescriptor) -> SqlError:
 class _Computation:
     """One call.  It replaces the `Execution` and its `Services`, as far as bodies and operators without tables use them."""
 
-    def __init__(self, function: _Function, last: Sequence[Datum], work: _Work, nesting: Nesting) -> None:
+    def __init__(self, function: _Function, last: tuple[Datum, ...], work: _Work, nesting: Nesting) -> None:
         self.function, self.last, self.work, self.nesting = function, last, work, nesting
         self.root = self.services = self
         self.compile_call, self.calls_ahead = compile_call, False
@@ -163,22 +167,6 @@ class _Computation:
         """See `RoutineCaller`."""
         return _Computation(self.function.called(call), self.last, self.work, self.nesting).result(arguments)
 
-    def plan(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[_Plan, tuple[Datum, ...]]:
-        """Return the plan of a query, and the values of its parameters."""
-        try:
-            plan = self.function.plan(statement, tuple(map(type_of_parameter, parameters)))
-        except SqlError as error:
-            error.position = None
-            raise
-        return plan, (*map(value_of_parameter, parameters), *self.last)
-
-    async def rows(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Result:
-        """Run a query."""
-        self.work.spend(1)
-        plan, values = self.plan(statement, parameters)
-        rows = await collect(plan.produce, Run(cast(Execution, self), values, cast(Reader, None), self.work), wanted)
-        return Result(f"SELECT {len(rows)}", columns=plan.columns, rows=rows, row_count=len(rows))
-
 
 class _Frame(Frame):
     """The frame of a `_Computation`."""
@@ -195,25 +183,28 @@ class _Frame(Frame):
         return cast(_Computation, self.execution)
 
     async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
-        return await self._computation.rows(statement, parameters, wanted)
+        computation = self._computation
+        computation.work.spend(1)
+        plan, values = computation.function.plan(statement, parameters), _values(parameters, computation.last)
+        rows = await collect(plan.produce, Run(self.execution, values, cast(Reader, None), computation.work), wanted)
+        return Result(f"SELECT {len(rows)}", columns=plan.columns, rows=rows, row_count=len(rows))
 
     async def parts(
         self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False
     ) -> AsyncGenerator[Result, None]:
         yield await self.run(statement, parameters)
 
-    def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
-        plan, values = self._computation.plan(statement, parameters)
-        return None if plan.scalar.compute is None else (plan.scalar.type, plan.scalar.compute((), values))
+    def takes_heavy(self, values: Sequence[Datum]) -> bool:
+        return True
 
     def context(self) -> None:
         return None
 
-    def values_in(self, context: object) -> Sequence[Datum]:
+    def statement_values(self) -> tuple[Datum, ...]:
         return self._computation.last
 
     def scalar(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
-        return self._computation.plan(statement, parameters)[0].scalar
+        return self._computation.function.plan(statement, parameters).scalar
 
     def subtransaction(self) -> AbstractAsyncContextManager[None]:
         return nullcontext()
@@ -230,7 +221,7 @@ def compile_call(call: RoutineCall, catalog: Catalog, session: Session | None) -
     function = _Function(call, catalog, session)
 
     def compute(arguments: Sequence[Any], parameters: Sequence[Any]) -> Any:
-        last = (0,) * len(STATEMENT_VALUES) if function.is_fixed else parameters[-len(STATEMENT_VALUES) :]
+        last = (0,) * len(STATEMENT_VALUES) if function.is_fixed else tuple(parameters[-len(STATEMENT_VALUES) :])
         running = _Computation(function, last, _Work(WORK_MAX, False, Pace()), Nesting()).result(arguments)
         try:
             with without_threads():

@@ -77,7 +77,7 @@ def eager(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_inlining_and_cuts_change_no_result_and_no_name_enters_the_source(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     with recorded_texts() as texts:
         inlined = trio.run(replayed, script(seed))
-    assert any("values_in" in text for text in texts)
+    assert any("frame.context()" in text for text in texts)
     assert not [text for text in texts if "hostile" in text or "987654" in text]
     monkeypatch.setattr(code, "REQUESTS_MIN", sys.maxsize)
     monkeypatch.setattr(code, "PIECE_SIZE_MAX", 2)

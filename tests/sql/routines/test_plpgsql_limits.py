@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError, StatementTooComplexError
+from dsdb.sql.execute.operators import batching
 from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.routines.plpgsql import body
 from dsdb.sql.session.state.result import Notice
@@ -131,6 +132,28 @@ def test_no_handler_catches_a_conflict() -> None:
             await run("DO $$ BEGIN UPDATE t SET n = n + 1; EXCEPTION WHEN OTHERS OR serialization_failure THEN END $$; COMMIT")
         assert raised.value.sqlstate == "40001"
 
+    with_database(scenario)
+
+
+def test_calls_in_lockstep_that_poll_see_a_later_commit_and_can_be_cancelled(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(run: Run, other: Run) -> None:
+        await run(
+            "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); SET isolation_mode = postgres; "
+            "CREATE FUNCTION wait_for(n int) RETURNS int LANGUAGE plpgsql AS $$ DECLARE r record; BEGIN "
+            "LOOP FOR r IN SELECT * FROM t WHERE id = n LOOP RETURN n; END LOOP; END LOOP; END $$"
+        )
+        for query in ("SELECT sum(wait_for(g)) FROM generate_series(1, 9) g", "SELECT wait_for(g) FROM generate_series(1, 20) g"):
+            shared.append(trio.Event())
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(run, query)
+                await shared[-1].wait()
+                if "sum" in query:
+                    await other("INSERT INTO t SELECT generate_series(2, 9)")
+                else:
+                    nursery.cancel_scope.cancel()
+
+    shared, answers = list[trio.Event](), batching._answers
+    monkeypatch.setattr(batching, "_answers", lambda asked, read: (len(asked) > 1 and shared[-1].set()) or answers(asked, read))
     with_database(scenario)
 
 
