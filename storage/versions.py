@@ -7,7 +7,6 @@ Invariants:
 from collections.abc import Mapping
 from operator import itemgetter
 from types import MappingProxyType
-from typing import NamedTuple
 
 import msgspec
 
@@ -98,7 +97,7 @@ class Newest(msgspec.Struct, frozen=True, gc=False):
 NEVER_WRITTEN = Newest(MIN_TIMESTAMP, None)
 
 
-class KeyState(NamedTuple):
+class KeyState(msgspec.Struct, frozen=True, gc=False):
     """The newest state of a key, which a writer checks for conflicts."""
 
     ts: Timestamp

@@ -49,7 +49,7 @@ class Leading(Following):
         index = self.log.last_index + 1
         self.log.append((Entry(index=index, term=self.term, kind=kind, data=data),))
         self._uncommitted_bytes += len(data)
-        self._appends_due = True
+        self._appends_due = bool(self._peers)
         if self._deferred_commit is not None:
             self._deferred_bytes += len(data)
             if kind is EntryKind.CONFIG or self._deferred_bytes > self.config.deferred_bytes_max:
@@ -88,7 +88,7 @@ class Leading(Following):
             index = min(index, majority_value(map(_match_of, self._outgoing)))
         if index > self.log.commit and self._is_own_term(index):
             self.log.commit_to(index)
-            if self._deferred_commit is None:
+            if self._peers and self._deferred_commit is None:
                 self._appends_due = True
             if self._reads_waiting:
                 waiting, self._reads_waiting = self._reads_waiting, ()

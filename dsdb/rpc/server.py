@@ -13,6 +13,7 @@ Invariants:
 import logging
 from collections import deque
 from collections.abc import AsyncIterator, Callable
+from contextvars import copy_context
 from functools import partial
 from typing import Any
 
@@ -316,12 +317,14 @@ class _Connection:
             self._answer_error(handler, error, call_id)
 
     async def _work(self, worker: _Worker) -> None:
+        task, context = trio.lowlevel.current_task(), copy_context()
         with running_directly(), worker.scope:
             while True:
                 await self._serve_call(*await worker.call.wait())
                 if worker.scope.cancel_called or len(self._idle) >= IDLE_WORKERS_MAX:
                     return
-                worker.call = Pending()
+                # The next call must not see the context variables that this one has set.
+                worker.call, task.context = Pending(), context.copy()
                 self._idle.append(worker)
 
     async def _serve_call(self, handler: Handler, request: Any, call_id: int) -> None:

@@ -74,6 +74,8 @@ class TxnReads(TxnWrites, eq=False):
 
     _snapshot: ReadSnapshot = msgspec.field(default_factory=ReadSnapshot)
     """The snapshot that reads use now."""
+    isolation: Isolation = Isolation.SERIALIZABLE
+    """Others only read it."""
     _weak: WeakLevel | None = None
     """None under SERIALIZABLE."""
     _expected: ExpectedLookups = None
@@ -95,25 +97,23 @@ class TxnReads(TxnWrites, eq=False):
 
     # ---- Isolation ----
 
-    @property
-    def isolation(self) -> Isolation:
-        """The isolation level.  It can be set until the first read.  A read of the past has one timestamp at every level."""
-        return Isolation.SERIALIZABLE if self._weak is None else self._weak.isolation
-
-    @isolation.setter
-    def isolation(self, level: Isolation) -> None:
+    def set_isolation(self, level: Isolation) -> None:
+        """Set the isolation level, before the first read.  A read of the past has one timestamp at every level, and stays serializable."""
+        if level is self.isolation or self._past is not None:
+            return
         if self._weak is not None and level is Isolation.READ_COMMITTED:
             self._weak.isolation = level
-        elif level is not self.isolation and self._past is None:
-            if self._snapshot.ts is not None or (self._weak is not None and (self._weak.latest or self._weak.borrowed)):
-                raise InvalidTransactionStateError("the isolation level cannot change after the transaction has read")
+        elif self._snapshot.ts is not None or (self._weak is not None and (self._weak.latest or self._weak.borrowed)):
+            raise InvalidTransactionStateError("the isolation level cannot change after the transaction has read")
+        else:
             self._weak = None if level is Isolation.SERIALIZABLE else WeakLevel(level, self._snapshot, self._buffer)
+        self.isolation = level
 
     def begin_statement(self) -> None:
         """Under READ COMMITTED, let the next read take a new timestamp.  Under REPEATABLE READ, note that the snapshot is final."""
         if self._weak is not None:
             assert self._snapshot is self._weak.statement, "not within `checked`"
-            self._start_ts = self.start_ts
+            self._start_ts = self._start_ts or self._snapshot.ts
             self._snapshot = self._weak.begin_statement()
             if self._snapshot.ts is not None:
                 self._own_locks().final_ts = self._snapshot.ts

@@ -474,6 +474,8 @@ class KvTransaction(TxnReads, eq=False):
     def _end_commit(self, is_committed: bool, unreleased: Sequence[bytes] | None = None) -> None:
         """unreleased: as in `TxnLocks.end`."""
         self._is_committing = not is_committed
+        if is_committed and self._holding is not None:
+            self._holding.close()
         if self._locks is not None:
             self._locks.end(unreleased)
 

@@ -101,10 +101,15 @@ class Reader(Protocol):
 class Transaction(Protocol):
     """The reads and writes of one transaction: a single statement, a transaction block, or a change of the catalogue."""
 
-    isolation: Isolation
-    """SERIALIZABLE, unless it is set before the first read or write.  REPEATABLE READ may become READ COMMITTED later."""
     has_size_limit: bool
     """True, unless it is reset before the first write.  Then it may write any number of bytes."""
+
+    @property
+    def isolation(self) -> Isolation:
+        """SERIALIZABLE, unless another level was set."""
+
+    def set_isolation(self, level: Isolation) -> None:
+        """Set the level before the first read or write.  REPEATABLE READ may become READ COMMITTED later.  Raises SqlError."""
 
     def begin_statement(self) -> None:
         """Begin a later statement.  Under READ COMMITTED, the next read takes a new timestamp.  No read may be in progress."""

@@ -217,7 +217,7 @@ class StatementExecutor:
             # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
             txn = services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
             if is_weak and settings.is_postgres_mode and past is None:
-                txn.isolation = settings.isolation
+                txn.set_isolation(settings.isolation)
             try:
                 catalog = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
                 catalog = session.temporary.shown_in(catalog) if session.temporary.number else catalog

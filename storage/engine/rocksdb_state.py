@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from operator import itemgetter
 from typing import Literal, TypeAlias, TypeVar
 
+import msgspec
 import rocksdict
 from rocksdict import Rdict, ReadOptions
 
@@ -51,7 +52,7 @@ _end_of = itemgetter(0)
 _Seek: TypeAlias = Callable[[rocksdict.RdictIter, bytes, T], Found]
 
 
-class KnownGaps:
+class KnownGaps(msgspec.Struct, eq=False):
     """The gaps of one family.
 
         keys      ·····●···········●··●········        a seek from anywhere in a known gap ends at the same key
@@ -65,13 +66,10 @@ class KnownGaps:
     For any thread: each answer is checked against one immutable gap, so a race only loses knowledge.
     """
 
-    __slots__ = ("_gaps", "_is_closed", "_size_bytes")
-
-    def __init__(self) -> None:
-        self._gaps: list[tuple[bytes, bytes, Found]] = []
-        """End, start and result of each gap, ascending."""
-        self._size_bytes = 0
-        self._is_closed = False
+    _gaps: list[tuple[bytes, bytes, Found]] = []
+    """End, start and result of each gap, ascending."""
+    _size_bytes: int = 0
+    _is_closed: bool = False
 
     def get(self, start: bytes) -> Found | Literal[False]:
         """Return the result of a seek; False if it is not known."""
@@ -101,30 +99,29 @@ class KnownGaps:
         self._is_closed, self._gaps = True, []
 
 
-class State:
+class State(msgspec.Struct, eq=False):
     """The database until a write changes rows, or meets an open snapshot.  After that only iterators created before can read it.
 
     write n ──▶ State: live, with pooled iterators ──▶ write n + 1: frozen if snapshots use it, otherwise dropped
     """
 
-    def __init__(self, families: dict[Family, Rdict], write_lock: threading.Lock, gaps: dict[Family, KnownGaps] | None = None) -> None:
-        self._families = families
-        self._write_lock = write_lock
-        """Held between the check that a state is live and the creation of its iterator, so that no write comes in between."""
-        self.open_snapshots = 0
-        """Number of open snapshots of this state."""
-        self._frozen: dict[Family, rocksdict.RdictIter] | None = None
-        """One iterator for each family, created before the write that ended this state; None while the state is live."""
-        self._gaps = gaps or {_DELTA: KnownGaps(), _INDEX: KnownGaps()}
-        """For `empty_until` in DELTA and `first` in INDEX.  States share those of a family until a write changes it."""
-        self._frozen_lock = threading.Lock()
-        """Held while a frozen iterator is used, because all readers share it."""
-        self._idle: list[rocksdict.RdictIter] = []
-        """Pool of unused iterators for point reads in DELTA.  Creating an iterator costs more than a seek."""
-        self._idle_index: list[rocksdict.RdictIter] = []
-        """The same for INDEX, where every read of a row in a block begins."""
-        self._idle_probes: list[rocksdict.RdictIter] = []
-        """The same for `empty_until` in DELTA."""
+    _families: dict[Family, Rdict]
+    _write_lock: threading.Lock
+    """Held between the check that a state is live and the creation of its iterator, so that no write comes in between."""
+    _gaps: dict[Family, KnownGaps] = msgspec.field(default_factory=lambda: {_DELTA: KnownGaps(), _INDEX: KnownGaps()})
+    """For `empty_until` in DELTA and `first` in INDEX.  States share those of a family until a write changes it."""
+    open_snapshots: int = 0
+    """Number of open snapshots of this state."""
+    _frozen: dict[Family, rocksdict.RdictIter] | None = None
+    """One iterator for each family, created before the write that ended this state; None while the state is live."""
+    _frozen_lock: threading.Lock = msgspec.field(default_factory=threading.Lock)
+    """Held while a frozen iterator is used, because all readers share it."""
+    _idle: list[rocksdict.RdictIter] = []
+    """Pool of unused iterators for point reads in DELTA.  Creating an iterator costs more than a seek."""
+    _idle_index: list[rocksdict.RdictIter] = []
+    """The same for INDEX, where every read of a row in a block begins."""
+    _idle_probes: list[rocksdict.RdictIter] = []
+    """The same for `empty_until` in DELTA."""
 
     def end(self, written: Collection[Family]) -> None:
         """Prepare for a write to some families: create the iterators of open snapshots.  The caller holds the write lock."""

@@ -4,6 +4,7 @@ import math
 import random
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from contextvars import ContextVar
 from typing import Any
 
 import msgspec
@@ -38,6 +39,7 @@ TELL = Method[Ask, None](3, "tell", MethodKind.ONEWAY, Ask, None)
 COUNT = Method[Ask, None](4, "count", MethodKind.DOWNLOAD, Ask, None)
 SUM = Method[Ask, Answer](5, "sum", MethodKind.UPLOAD, Ask, Answer)
 UNSERVED = Method[Ask, Answer](99, "unserved", MethodKind.CALL, Ask, Answer)
+SERVED: ContextVar[Ask | None] = ContextVar("served", default=None)
 
 
 class Server:
@@ -62,6 +64,8 @@ class Server:
         return Answer(request.text) if request.text != "wait" else None
 
     async def echo(self, request: Ask) -> Answer:
+        assert SERVED.get() is None, "a call sees the context variables of an earlier one"
+        SERVED.set(request)
         await trio.lowlevel.checkpoint()
         return Answer("slowly " + request.text)
 

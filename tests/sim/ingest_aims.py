@@ -80,7 +80,7 @@ class AimedIngests(ChangeClients):
 
         async def act(txn: KvTransaction) -> None:
             statements, own = Statements(self, txn, record, client), keys[1:]
-            txn.isolation = Isolation.READ_COMMITTED if how == "update" else Isolation.SERIALIZABLE
+            txn.set_isolation(Isolation.READ_COMMITTED if how == "update" else Isolation.SERIALIZABLE)
             await txn.read_timestamp()
             found = await statements.read_for_writing(own) if how == "update" else dict.fromkeys(own) if how == "insert" else {}
             laid = ended = trio.Event()

@@ -41,7 +41,7 @@ class LevelClients(Clients):
         record.level = Level(level.value)
 
         async def at_level(txn: KvTransaction) -> None:
-            txn.isolation = level
+            txn.set_isolation(level)
             await act(txn)
 
         return at_level

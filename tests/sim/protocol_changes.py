@@ -95,7 +95,7 @@ class ChangeClients(IngestClients):
         rest_s = chance.choice((0.0, 0.0, 0.0, 0.01, 0.05, *(() if scripts else (0.3, 2.0))))
 
         async def act(txn: KvTransaction) -> None:
-            txn.isolation = level
+            txn.set_isolation(level)
             self._open[record.number] = area
             self._laying[record.number] = self._at[record.number]
             statements = Statements(self, txn, record, area)

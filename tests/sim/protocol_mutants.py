@@ -18,7 +18,7 @@ from dsdb.flow.local_scan import VouchedSource
 from dsdb.kv.requests import ReadReply, VouchReply, VouchRequest
 from dsdb.raft.node import RaftNode
 from dsdb.sql.errors import SqlError
-from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
+from dsdb.storage.columnar.rows import CachedRows
 from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
@@ -83,14 +83,13 @@ def removed_records_leave_no_tombstone(patch: pytest.MonkeyPatch) -> None:
 
 def newer_versions_do_not_bump_prewrites(patch: pytest.MonkeyPatch) -> None:
     """A late copy of a flush is laid below its transaction's committed version, and replaces it (rules 6 and 13)."""
-    for rows in (DeltaRows, FoldedRows):
-        key_states = rows.key_states
+    key_states = CachedRows.key_states
 
-        def older(self: Any, keys: Any, key_states: Any = key_states) -> Any:
-            found = key_states(self, keys)
-            return [one._replace(ts=MIN_TIMESTAMP) for one in found] if sys._getframe(1).f_code.co_name == "prewrite" else found
+    def older(self: CachedRows, keys: Any) -> Any:
+        found = key_states(self, keys)
+        return [replace(one, ts=MIN_TIMESTAMP) for one in found] if sys._getframe(1).f_code.co_name == "prewrite" else found
 
-        patch.setattr(rows, "key_states", older)
+    patch.setattr(CachedRows, "key_states", older)
 
 
 def earlier_flushes_replace_later_ones(patch: pytest.MonkeyPatch) -> None:

@@ -122,6 +122,9 @@ class LocalTransaction:
         self._is_checked = False
         self.skipping_ts: Timestamp | None = None
 
+    def set_isolation(self, level: Isolation) -> None:
+        self.isolation = level
+
     def begin_statement(self) -> None:
         if self.isolation is Isolation.READ_COMMITTED:
             self._start_ts, self._read_ts, self._read_spans = self.start_ts, None, []

@@ -80,7 +80,7 @@ async def check_replicas(cluster: Cluster) -> None:
 
 async def random_transaction(cluster: Cluster, chance: random.Random, committed: Changes) -> tuple[int | None, Changes]:
     txn, model = cluster.begin(chance.randrange(3)), dict(committed)
-    txn.isolation = chance.choice(list(Isolation))
+    txn.set_isolation(chance.choice(list(Isolation)))
     savepoints: list[tuple[int, Changes]] = []
     for _ in range(chance.randint(1, 8)):
         txn.begin_statement()
@@ -171,7 +171,7 @@ def test_a_block_overwrites_no_row_that_changed_after_it_was_read(level: Isolati
     async def body(cluster: Cluster) -> None:
         await commit(cluster, dict.fromkeys(ROWS, 0))
         large, small = cluster.begin(), cluster.begin(1)
-        large.isolation = level
+        large.set_isolation(level)
         await rows_of(large)
         put(small, ROWS[7], 2)
         await small.commit()

@@ -40,7 +40,7 @@ async def fresh(cluster: Cluster, level: Isolation) -> AsyncIterator[KvTransacti
     await change(cluster, [A, NEAR_A, B, C], b"old")
     await change(cluster, [ABSENT], None)
     txn = cluster.begin()
-    txn.isolation = level
+    txn.set_isolation(level)
     yield txn
     await txn.rollback()
 
@@ -68,7 +68,7 @@ async def snapshots(cluster: Cluster) -> None:
             txn.put(C, b"mine")
             assert await commits(cluster, txn) == (level is not SERIALIZABLE)
             with pytest.raises(InvalidTransactionStateError):
-                txn.isolation = READ_COMMITTED if level is SERIALIZABLE else SERIALIZABLE
+                txn.set_isolation(READ_COMMITTED if level is SERIALIZABLE else SERIALIZABLE)
 
 
 async def lost_updates(cluster: Cluster) -> None:

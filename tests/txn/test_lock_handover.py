@@ -177,7 +177,7 @@ def test_writers_of_hot_rows_neither_conflict_nor_wait_for_stale_locks_while_lea
     async def write(cluster, host, until, waits):
         while (began := trio.current_time()) < until:
             txn = cluster.begin(host)
-            txn.isolation = Isolation.READ_COMMITTED
+            txn.set_isolation(Isolation.READ_COMMITTED)
             for key in KEYS:
                 txn.begin_statement()
                 await txn.get_locked([key])

@@ -35,7 +35,7 @@ def few_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def begin(cluster: Cluster, node: int = 0) -> KvTransaction:
     txn = cluster.begin(node)
-    txn.isolation = Isolation.READ_COMMITTED
+    txn.set_isolation(Isolation.READ_COMMITTED)
     return txn
 
 

@@ -51,7 +51,7 @@ def placed(body: Callable[[Cluster, Counts], Awaitable[None]]) -> None:
 async def update(cluster: Cluster, keys: list[bytes], value: bytes) -> KvTransaction:
     """Change each row in a statement of its own."""
     txn = cluster.begin(GATEWAY)
-    txn.isolation = Isolation.READ_COMMITTED
+    txn.set_isolation(Isolation.READ_COMMITTED)
     for key in keys:
         txn.begin_statement()
         await txn.get_locked([key], wait=RowWait.NOWAIT)

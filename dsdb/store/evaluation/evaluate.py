@@ -318,12 +318,12 @@ def look_up(replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], lo
     require_current(replica, lookup)
     newest_ts, existing = lookup.newest_ts, lookup.existing
     met = replica.machine.provisional.foreign_at(keys, None)
-    for write, (standing_ts, is_there, intent) in zip(writes, replica.rows.key_states(keys)):
-        if intent is not None:
-            met.append((write.key, intent))
-        if standing_ts > newest_ts:
-            newest_ts = standing_ts
-        if is_there and write.must_be_absent and existing is None:
+    for write, state in zip(writes, replica.rows.key_states(keys)):
+        if state.intent is not None:
+            met.append((write.key, state.intent))
+        if state.ts > newest_ts:
+            newest_ts = state.ts
+        if state.is_there and write.must_be_absent and existing is None:
             existing = write.key
     if met:
         raise IntentConflict(met, newest_ts, is_write=True)

@@ -186,7 +186,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
         """Decide on the isolation, before the first query.  is_serializable: whatever the level is."""
         self.is_postgres_mode = settings.is_postgres_mode
         if not is_serializable and not self.is_historical:
-            self.txn.isolation = settings.isolation_of(self.shown_level(settings))
+            self.txn.set_isolation(settings.isolation_of(self.shown_level(settings)))
 
     def read_past(self, txn: Transaction) -> None:
         """Read at the fixed timestamp of another attempt, before the first query."""

@@ -50,7 +50,7 @@ async def commit_with_draft(
             await take_implicit(session, services)
         if is_weak:
             # The commit writes the newest version of the catalogue, which a snapshot may not have.
-            txn.isolation = Isolation.READ_COMMITTED
+            txn.set_isolation(Isolation.READ_COMMITTED)
             txn.begin_statement()
         mark = txn.savepoint(is_kept=False)
         for sequence in filter(None, map(draft.catalog.sequence_by_id, draft.own_sequences)):

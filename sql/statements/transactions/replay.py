@@ -139,7 +139,7 @@ class Replayer:
         if journal.replays >= REPLAYS_MAX or journal.replayed_s >= REPLAY_SECONDS_MAX or journal.spent_s >= RETRY_SECONDS_MAX:
             return False
         transaction.txn = services.begin(start_ts=old.start_ts, spent_s=journal.spent_s)
-        transaction.txn.isolation = old.isolation
+        transaction.txn.set_isolation(old.isolation)
         transaction.catalog, transaction.used, transaction.written, transaction.deferred = None, set(), set(), DeferredQueue()
         # Others may be waiting for its locks before they end the conflict.
         has_locks = old.pass_locks(None if isinstance(conflict, FencedTableError | DeadlockError) else transaction.txn)

@@ -48,7 +48,7 @@ async def _commit_writes(execution: Execution) -> None:
         except WriteBlockedError:
             execution.has_locked = True
         await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
-    session = execution.session
+    session, execution.has_locked = execution.session, False
     execution.services.commits.add(
         (ts, session.login_user, session.pid, dict.fromkeys(execution.attempt.written, shortened(execution.text)))
     )

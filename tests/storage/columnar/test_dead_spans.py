@@ -8,6 +8,7 @@ import hypothesis.strategies as st
 import pytest
 import rocksdict
 from hypothesis import HealthCheck, Phase, given, settings
+from msgspec.structs import astuple
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
@@ -262,7 +263,7 @@ class Model:
             assert end <= dead.start < dead.end
             end = dead.end
             for key in filter(Span(dead.start, dead.end).contains, map(key_of, range(KEYS))):
-                ts, is_there, intent = mvcc.key_state(table.plain, key)
+                ts, is_there, intent = astuple(mvcc.key_state(table.plain, key))
                 assert (is_there, intent) == (False, None)
                 assert ts <= max(dead.since, table.threshold)
 
