@@ -11,7 +11,7 @@ Invariants:
 """
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 
@@ -169,11 +169,11 @@ def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index
     return plan_select(WholeQuery(tree=tree, columns=columns, sources=tuple(sources)))
 
 
-def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operator:
-    """Return the plan of a query that both executors can run."""
+def adaptive(by_rows: Operator, in_engine: Callable[[], EngineQuery], scope: Scope) -> Operator:
+    """Return the plan of a query that both executors can run.  in_engine: makes the engine's operator, which reads by key do not need."""
     executor = scope.planning.options.executor
     if executor is not Executor.AUTO:
-        return by_rows if executor is Executor.ROWS else in_engine
+        return by_rows if executor is Executor.ROWS else in_engine()
     operators = walk_plan(by_rows)
     scans = [each for each in operators if isinstance(each, Scan)]
     if any(scan.nearest is not None and scan.nearest.is_correlated for scan in scans):
@@ -191,7 +191,7 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
     is_assumed = not scans and any(isinstance(each, VirtualScan) for each in operators)
     engine_runs = 0 if excess <= 1 or is_assumed else min(math.ceil(excess), FIRST_RUNS_MAX)
     return Adaptive(
-        columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget, engine_runs=engine_runs
+        columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine(), budget=budget, engine_runs=engine_runs
     )
 
 

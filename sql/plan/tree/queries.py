@@ -118,7 +118,7 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
             raise NoOrderError from None
         return filtered(in_engine(UNKNOWN, lambda: with_its_columns(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
     by_rows = trial if scope.planning.options.executor is Executor.ROWS else with_its_columns(trial)
-    return filtered(adaptive(by_rows, in_engine(trial.estimate, lambda: by_rows), scope), kept, scope)
+    return filtered(adaptive(by_rows, partial(in_engine, trial.estimate, lambda: by_rows), scope), kept, scope)
 
 
 def _by_rows(node: Query | Item, scope: Scope, request: Request) -> Operator:

@@ -23,12 +23,13 @@ from dsdb.sql.ir.scalars import (
     Scalar,
     SortKey,
     column,
+    column_of,
     comparison,
     is_constant,
     with_sorted_values,
 )
 from dsdb.sql.plan.estimates.selectivity import guessed_share
-from dsdb.sql.plan.operators import Append, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Subplan, subplans_in
+from dsdb.sql.plan.operators import Append, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Subplan
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT
 
@@ -106,7 +107,7 @@ def is_correlated(node: Scalar) -> bool:
 def with_scalars(source: Estimate, scalars: Sequence[Scalar], share: float = 1.0) -> Estimate:
     """Add the cost of evaluating planned scalars for each row.  share: of the rows that remain."""
     once = each = 0.0
-    for subplan in [subplan for node in scalars for subplan in subplans_in(node)]:
+    for subplan in [node.subplan for node in own_nodes(*scalars) if isinstance(node, PlannedQuery)]:
         cost = RUN_COST + subplan.plan.estimate.cost_of_first(1 if subplan.kind is SubQueryKind.EXISTS else ALL_ROWS)
         once, each = (once, each + cost) if subplan.arguments.columns else (once + cost, each)
     rows = max(source.rows * share, min(source.rows, share))
@@ -142,7 +143,7 @@ def projected(source: Operator, outputs: Sequence[tuple[str, Scalar]], scope: Sc
     if not keeps_source and scope.planning.only_numbers and not source.estimate.is_single:
         source, outputs = _numbered(source, outputs, scope)
     known = frozenset(source.columns)
-    values = tuple([plan_scalar(value, known, scope) for _, value in outputs])
+    values = tuple([value if column_of(value) in known else plan_scalar(value, known, scope) for _, value in outputs])
     columns = (*(source.columns if keeps_source else ()), *(name for name, _ in outputs))
     return Project(columns=columns, estimate=with_scalars(source.estimate, values), source=source, values=values, keeps_source=keeps_source)
 
