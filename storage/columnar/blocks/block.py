@@ -193,9 +193,10 @@ class Blocks:
         return versions
 
     def _pages_of(self, run: BlockEntry) -> RunPages:
-        if self._last is None or self._last[0] is not run:
-            self._last = run, (None if self._cache is None else self._cache.part(run, "pages")) or RunPages()
-        return self._last[1]
+        last = self._last
+        if last is None or last[0] is not run:
+            last = self._last = run, (None if self._cache is None else self._cache.part(run, "pages")) or RunPages()
+        return last[1]
 
     def _load(self, run: BlockEntry, own: RunPages, slots: Sequence[int]) -> None:
         """Add pages of versions or columns to those of a run."""

@@ -11,7 +11,7 @@ The cache mirrors the engine, and knows nothing of ranges.  Commands, Raft snaps
 
 Invariants:
 - An entry equals what `point_reads.newest` finds in the engine's current state.  Only a tombstone may stay that folding has collected.
-- The entries take a fixed number of bytes at most.  The garbage collector visits neither them nor their dictionaries.
+- The entries take a fixed number of bytes at most.  The garbage collector tracks none of them.
 
 Not here: block intents, which the engine does not show; the lease and the latches, which a read checks first.  For the event loop only.
 """

@@ -16,6 +16,7 @@ from dsdb.storage.versions import (
     INTENT,
     NO_USER_KEY,
     SUFFIX_BYTES,
+    VALUE,
     Intent,
     IntentsFoundError,
     View,
@@ -93,7 +94,7 @@ class VersionPicker:
                     continue
                 value = intent.value
             elif suffix >= self._oldest_visible:
-                value = decode_version(engine_key, entry).value
+                value = entry[1:] if entry[:1] == VALUE else decode_version(engine_key, entry).value
             else:
                 continue
             self._settled = key

@@ -11,14 +11,14 @@ Invariants:
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import compress
+from itertools import compress, repeat
 from typing import cast
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.columnar.scans.overlay import Layer, VersionPicker, cut_layer, merge_layers
-from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader
+from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SCAN_CHUNK_ROWS, SINGLE_ROWS, Reader
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.versions import IntentsFoundError, View, user_key_of
 
@@ -82,22 +82,32 @@ def _visible(blocks: Blocks, part: Span, over: Layer, view: View, reverse: bool,
 def _pieces(reader: Reader, span: Span, view: View, chunk_rows: int, source: mvcc.EntrySource) -> Iterator[_Piece]:
     picker = VersionPicker(view)
     done = span.start
+    layer: Layer = ([], [])
+    held: list[bytes] = []
     conflict: IntentsFoundError | None = None
     for engine_keys, stored in source(reader, span, reverse=False, chunk_rows=chunk_rows):
         try:
-            layer = picker.take(engine_keys, stored)
+            layer = merge_layers(layer, picker.take(engine_keys, stored))
         except IntentsFoundError as error:
             conflict = error
             break
+        held += stored
+        if _is_short(held, chunk_rows):
+            continue
         # More versions of the last key may follow.  They do not matter if its visible version was found.
         last = user_key_of(engine_keys[-1])
         end = max(done, key_after(last) if layer[0] and layer[0][-1] == last else last)
         yield Span(done, end), layer
-        done = end
+        done, layer, held = end, ([], []), []
     if conflict is not None:
         yield from _pieces(reader, Span(done, conflict.intents[0][0]), view, chunk_rows, source)
         raise conflict
-    yield Span(done, span.end), ([], [])
+    yield Span(done, span.end), layer
+
+
+def _is_short(stored: Sequence[bytes], chunk_rows: int) -> bool:
+    """Tell whether entries should wait for the next chunk.  Mostly the span ends there, and then it needs only one piece."""
+    return len(stored) < min(chunk_rows, SINGLE_ROWS) and sum(map(len, stored)) < SCAN_CHUNK_BYTES
 
 
 def _pieces_backwards(reader: Reader, span: Span, view: View, chunk_rows: int, source: mvcc.EntrySource) -> Iterator[_Piece]:
@@ -113,7 +123,7 @@ def _pieces_backwards(reader: Reader, span: Span, view: View, chunk_rows: int, s
         whole = len(held_keys)
         while whole and user_key_of(held_keys[whole - 1]) == last:
             whole -= 1
-        if not whole:
+        if not whole or _is_short(held, chunk_rows):
             continue
         try:
             layer = VersionPicker(view).take(held_keys[whole - 1 :: -1], held[whole - 1 :: -1])
@@ -171,7 +181,7 @@ def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_
 
 
 def _rows_below(blocks: Blocks, runs: Sequence[BlockEntry], bound: bytes) -> list[int]:
-    return [blocks.lower(run, bound) for run in runs]
+    return list(map(blocks.lower, runs, repeat(bound)))
 
 
 def _history(blocks: Blocks, entry: BlockEntry, view: View) -> Layer:

@@ -136,4 +136,6 @@ def test_hot_rows_stay_in_a_full_cache_that_the_garbage_collector_does_not_visit
         table.cached.newest([key_of(0), key_of(number)])
         assert table.row_cache.peek(KEYS[:1]) != [None]
     assert 70 < len(table.row_cache) < 90
-    assert not any(map(gc.is_tracked, (table.row_cache._recent, table.row_cache._older)))
+    for entries in (table.row_cache._recent, table.row_cache._older):
+        assert not any(map(gc.is_tracked, entries.values()))
+        assert not gc.is_tracked(entries) or gc.is_tracked({}), "since Python 3.14 all dictionaries are tracked"
