@@ -11,7 +11,7 @@ Invariants:
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
 import trio
@@ -30,25 +30,19 @@ from dsdb.session.postgres.handshake import accept_postgres
 from dsdb.session.running_statements import RunningStatements
 from dsdb.session.session import NEVER, Session, SessionStatistics
 from dsdb.session.web_client import APPLICATION
-from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
 from dsdb.sql.locks.session_locks import SessionLocks
-from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.audit import AuditSink
 from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
 from dsdb.sql.ports.counters import SESSION_PID, Counters
-from dsdb.sql.ports.transaction_status import Begin
 from dsdb.sql.replication.slots import check_may_replicate
 from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
 from dsdb.sql.session.commands.settings import begin_settings
 from dsdb.sql.session.context.execution import StatementServices
-from dsdb.sql.session.state.cursors import Cursor
-from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.statement_slots import StatementSlots
-from dsdb.sql.types.sql_type import SqlType
 
 _LOG = logging.getLogger(__name__)
 
@@ -284,7 +278,7 @@ class SessionServer:
             session.state.proved_identity = f"scram-sha-256:{user}" if client.needs_password else client.user and f"cert:{client.user}"
             found = None if catalog is None else catalog.database(database)
             if not has_defaults:
-                session.executor = EarlySessionPort(self._executor, partial(self._finish_log_in, session.state, role, client, settings))
+                session.state.finish_log_in = partial(self._finish_log_in, session.state, role, client, settings)
             try:
                 await self.log_ins.check_limit(role, found)
             except BaseException:
@@ -303,12 +297,16 @@ class SessionServer:
         return session
 
     async def _finish_log_in(self, state: SessionState, role: RoleDescriptor, client: Client, settings: Mapping[str, str]) -> None:
-        """Check an early session against the catalogue, and give it its defaults.  Raises as `open` does."""
+        """Check an early session against the catalogue, and give it its defaults.  Raises as `open` does.
+
+        Scripts start one node after another, and connect to each before it has a quorum.
+        """
         assert self.check_quorum is not None, "it has found the session early"
         await self.check_quorum(True)
         role = role if client.needs_password else await self.log_ins.check(state.login_user, client, None)
         catalog = await self.log_ins.check_database(state.database, role)
         begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
+        state.finish_log_in = None
 
     def _check_accepting(self) -> None:
         """Raise CannotConnectNowError if the node stops or drains.  It is the only error after which libpq tries the next host."""
@@ -364,52 +362,3 @@ class SessionServer:
         while self._sessions:
             self._session_ended = trio.Event()
             await self._session_ended.wait()
-
-
-class EarlySessionPort:
-    """The `StatementPort` of a session that opens before a restarted node has read the cluster's settings and catalogue.
-
-    Scripts start one node after another, and connect to each before it has a quorum.  The first statement applies the defaults.
-    finish_log_in: must succeed before any statement runs.
-    """
-
-    def __init__(self, executor: StatementPort, finish_log_in: Callable[[], Awaitable[None]]) -> None:
-        self._executor = executor
-        self._finish_log_in: Callable[[], Awaitable[None]] | None = finish_log_in
-        self.prepare_in_thread = executor.prepare_in_thread
-
-    async def _ready(self) -> StatementPort:
-        if self._finish_log_in is not None:
-            await self._finish_log_in()
-            self._finish_log_in = None
-        return self._executor
-
-    async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement:
-        """Return the types of a statement's parameters and the columns of its result."""
-        return await (await self._ready()).describe(session, statement, types)
-
-    async def run(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], *, begin: Begin = Begin.NO
-    ) -> Result:
-        """Run a statement."""
-        return await (await self._ready()).run(session, statement, parameters, begin=begin)
-
-    async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
-        """Return the user's type that each oid stands for."""
-        return await (await self._ready()).find_types(session, oids)
-
-    async def convert(self, session: SessionState, given: Parameter, target: SqlType) -> Parameter:
-        """Convert a parameter as an assignment does."""
-        return await (await self._ready()).convert(session, given, target)
-
-    def now(self, session: SessionState) -> int:
-        """Return the value that now() would have in a statement of a session."""
-        return self._executor.now(session)
-
-    def cursor_of(self, result: Result) -> Cursor:
-        """Return a cursor over the rows of a result."""
-        return self._executor.cursor_of(result)
-
-    async def end(self, session: SessionState) -> None:
-        """Roll back the open transaction of a session that ends."""
-        await self._executor.end(session)

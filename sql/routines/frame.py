@@ -27,6 +27,7 @@ from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.cursors import Cursor, OpenCursors
 from dsdb.sql.session.state.result import Notice, Parameter, Result
+from dsdb.sql.session.state.session_state import statement_values
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import ShapedArray
@@ -101,7 +102,7 @@ class Frame(msgspec.Struct, eq=False):
 
     def statement_values(self) -> tuple[Datum, ...]:
         """Return the values that end the parameters of its statements."""
-        return self.execution.session.statement_values()
+        return statement_values(self.execution.session)
 
     def scalar(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
         """Return the plan of `SELECT expression` for the types of some parameters.  Raises SqlErrors."""

@@ -19,8 +19,9 @@ from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish_error, translate_errors
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
+from dsdb.sql.session.state.session_state import statement_values
 from dsdb.sql.statements.audit import note_failure
-from dsdb.sql.statements.duties import Case, Scope, Situation, compose
+from dsdb.sql.statements.duties import Scope, Situation, compose
 from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
@@ -51,7 +52,7 @@ async def run_attempt(
         has_claims, is_audited = bool(session.locks.claims), services.audit is not None and services.audit.is_on
         situation = Situation(scope, execution.holds_catalog, session.reads_past, epoch.is_guarded, has_claims, is_audited, is_replay)
         if (steps := cached.duties.get(situation)) is None:
-            steps = cached.duties[situation] = compose(Case(cached, statement, cached.plan in planner.needing_blocks, situation))
+            steps = cached.duties[situation] = compose(cached, statement, situation, needs_block=cached.plan in planner.needing_blocks)
         before, after, last = steps
         for step in before:
             if (work := step(cached, execution)) is not None:
@@ -59,7 +60,7 @@ async def run_attempt(
         if execution.holds_catalog and isinstance(cached.plan, QueryPlan):  # other plans look tables up while they run
             services.movable[execution] = cached.dependencies
         mark_statement(is_heavy := cached.is_long or (cached.may_be_heavy and are_heavy([*map(value_of_parameter, parameters)])))
-        session.caller.reader, values = StatementReader(execution), session.statement_values()
+        session.caller.reader, values = StatementReader(execution), statement_values(session)
         execution.parameters = await _heavy_values(cached, parameters, values, attempt) if is_heavy else cached.values(parameters, values)
         # Some plans choose casts while they run, for instance when they see the types of the client's rows.
         formats = enter_formats(session.settings.formats)

@@ -5,16 +5,16 @@
       block      replay after a conflict, reruns under READ COMMITTED     `transactions`
        attempt   epoch ▸ plan ▸ BEFORE ▸ parameters ▸ plan.run ▸ AFTER ▸ release the catalogue ▸ LAST
 
-The outer three act on errors and in overload.  All work of a run that succeeds is in DUTIES.
+The outer three enclose attempts, and do little unless one fails or the node is overloaded.
 
 Invariants:
 - Whether a duty applies depends only on the plan and the `Situation`.  All else it checks when it runs.
 """
 
 import enum
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import NamedTuple, TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -22,7 +22,6 @@ from dsdb.sql.bind.context.effects import is_always_serializable
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
-from dsdb.sql.session.state.result import Result
 from dsdb.sql.statements.audit import note_statement
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.table_use import checked_reads, enter_tables, finish_statement
@@ -56,51 +55,19 @@ class Situation(msgspec.Struct, frozen=True):
     is_replay: bool
 
 
-class Case(NamedTuple):
+class Case(Situation, frozen=True):
     """A plan in a situation.  needs_block: its functions have needed a transaction block before."""
 
     cached: CachedPlan
     statement: ParsedStatement
     needs_block: bool
-    now: Situation
-
-    @property
-    def is_in_block(self) -> bool:
-        """Whether it runs in a client's transaction block, or in one that was begun for it."""
-        return self.now.scope in (Scope.BLOCK, Scope.SNAPSHOT)
-
-    @property
-    def may_wait_for_tables(self) -> bool:
-        """Whether it must do more for its tables than to note their locks."""
-        return self.now.is_guarded or self.now.reads_past or bool(self.cached.changed)
 
 
-Work: TypeAlias = Awaitable[None] | None
-"""A step returns None if it need not wait."""
-
-
-class Steps(NamedTuple):
-    """The duties that apply to a case."""
-
-    before: Sequence[Callable[[CachedPlan, Execution], Work]]
-    after: Sequence[Callable[[Execution], Work]]
-    last: Sequence[Callable[[Execution, Result], Work]]
-
-
-class Phase(enum.Enum):
-    """The part of `Steps` that a duty belongs to."""
-
-    BEFORE = enum.auto()
-    AFTER = enum.auto()
-    LAST = enum.auto()
-
-
-class Duty(NamedTuple):
-    """A step, and the condition under which a run has it."""
-
-    phase: Phase
-    step: Callable[..., Work]
-    applies: Callable[[Case], bool]
+Step: TypeAlias = Callable[..., Awaitable[None] | None]
+"""It returns None if it need not wait."""
+_Duty: TypeAlias = tuple[Step, Callable[[Case], object]]
+"""A step, and the condition under which a run has it."""
+_ALONE, _BLOCKS = Scope.AUTOCOMMIT, (Scope.BLOCK, Scope.SNAPSHOT)
 
 
 def _ask_for_block(cached: CachedPlan, execution: Execution) -> None:
@@ -130,47 +97,41 @@ def _audit(execution: Execution) -> None:
         note_statement(audit, execution, execution.attempt.statement, execution.tables)
 
 
-def _is_audited(case: Case) -> bool:
-    # The statement that switches the log on is its first entry.
-    return not case.now.is_replay and (case.now.is_audited or not isinstance(case.cached.plan, QueryPlan))
-
-
-DUTIES = (
-    # An attempt that would end in BlockNeededError is not even begun.
-    Duty(Phase.BEFORE, _ask_for_block, lambda case: case.needs_block and case.now.scope is Scope.AUTOCOMMIT and not case.now.reads_past),
-    # The savepoint precedes all that a failure undoes.  Only a kept one can undo flushed writes, which a rerun needs.
-    Duty(
-        Phase.BEFORE, partial(_set_savepoint, is_kept=False), lambda case: case.now.scope is Scope.BLOCK and not case.cached.is_plain_read
-    ),
-    Duty(
-        Phase.BEFORE, partial(_set_savepoint, is_kept=True), lambda case: case.now.scope is Scope.SNAPSHOT and not case.cached.is_plain_read
-    ),
-    # The checks of these reads come after the savepoint, so that they are undone with the statement.
-    Duty(Phase.BEFORE, _check_reads, lambda case: case.is_in_block and is_always_serializable(case.statement)),
-    # Table locks precede the first read.  Nothing above waits, so no watch can have appeared since the epoch was compared.
-    Duty(Phase.BEFORE, enter_tables, lambda case: case.may_wait_for_tables),
-    Duty(Phase.BEFORE, _note_locks, lambda case: not case.may_wait_for_tables and bool(case.cached.locks)),
-    # Foreign keys and AFTER triggers see all rows of the statement, and may fail it.  So may a lost lock.
-    Duty(Phase.AFTER, finish_statement, lambda case: not case.cached.is_plain_read or case.now.has_claims),
-    # The lease of the catalogue must cover the commit or the read timestamp, so the statement still holds it.
-    Duty(Phase.AFTER, commit_statement, lambda case: case.now.scope is Scope.AUTOCOMMIT and not case.cached.is_plain_read),
-    Duty(
-        Phase.AFTER,
-        Execution.check_lease,
-        lambda case: case.now.scope is Scope.AUTOCOMMIT and case.cached.is_plain_read and case.cached.plan.is_reading,
-    ),
-    Duty(Phase.AFTER, keep_catalog, lambda case: case.is_in_block and case.now.holds_catalog),
-    # An attempt whose commit fails is repeated, and must leave no entry in the audit log.
-    Duty(Phase.AFTER, _audit, _is_audited),
-    # This may renew the lease, which would wait for a statement that holds an old catalogue.
-    Duty(Phase.LAST, partial(note_use, is_held=False), lambda case: case.is_in_block and not case.now.holds_catalog),
-    Duty(Phase.LAST, partial(note_use, is_held=True), lambda case: case.is_in_block and case.now.holds_catalog),
-    # The journal gets the result as the client gets it, when nothing can fail any more.
-    Duty(Phase.LAST, record_result, lambda case: case.is_in_block and not case.now.is_replay),
+DUTIES: tuple[list[_Duty], ...] = (
+    [  # BEFORE the plan.  These steps take the cached plan and the execution.
+        # An attempt that would end in BlockNeededError is not even begun.
+        (_ask_for_block, lambda case: case.needs_block and case.scope is _ALONE and not case.reads_past),
+        # The savepoint precedes all that a failure undoes.  Only a kept one can undo flushed writes, which a rerun needs.
+        (partial(_set_savepoint, is_kept=False), lambda case: case.scope is Scope.BLOCK and not case.cached.is_plain_read),
+        (partial(_set_savepoint, is_kept=True), lambda case: case.scope is Scope.SNAPSHOT and not case.cached.is_plain_read),
+        # The checks of these reads come after the savepoint, so that they are undone with the statement.
+        (_check_reads, lambda case: case.scope in _BLOCKS and is_always_serializable(case.statement)),
+        # Table locks precede the first read.  Nothing above waits, so no watch can have appeared since the epoch was compared.
+        (enter_tables, lambda case: case.is_guarded or case.reads_past or case.cached.changed),
+        (_note_locks, lambda case: not (case.is_guarded or case.reads_past or case.cached.changed) and case.cached.locks),
+    ],
+    [  # AFTER the plan, while it may still hold the catalogue.  These take the execution.
+        # Foreign keys and AFTER triggers see all rows of the statement, and may fail it.  So may a lost lock.
+        (finish_statement, lambda case: not case.cached.is_plain_read or case.has_claims),
+        # The lease of the catalogue must cover the commit, or the read timestamp.
+        (commit_statement, lambda case: case.scope is _ALONE and not case.cached.is_plain_read),
+        (Execution.check_lease, lambda case: case.scope is _ALONE and case.cached.is_plain_read and case.cached.plan.is_reading),
+        (keep_catalog, lambda case: case.scope in _BLOCKS and case.holds_catalog),
+        # An attempt whose commit fails leaves no entry in the audit log.  The statement that switches the log on may be its first entry.
+        (_audit, lambda case: not case.is_replay and (case.is_audited or not isinstance(case.cached.plan, QueryPlan))),
+    ],
+    [  # LAST, without the catalogue.  These take the execution and its result.
+        # This may renew the lease, which would wait for a statement that holds an old catalogue.
+        (partial(note_use, is_held=False), lambda case: case.scope in _BLOCKS and not case.holds_catalog),
+        (partial(note_use, is_held=True), lambda case: case.scope in _BLOCKS and case.holds_catalog),
+        # The journal gets the result as the client gets it, when nothing can fail any more.
+        (record_result, lambda case: case.scope in _BLOCKS and not case.is_replay),
+    ],
 )
 
 
-def compose(case: Case) -> Steps:
-    """Return the steps of a plan in a situation."""
-    duties = [duty for duty in DUTIES if duty.applies(case)]
-    return Steps(*[[duty.step for duty in duties if duty.phase is phase] for phase in Phase])
+def compose(cached: CachedPlan, statement: ParsedStatement, situation: Situation, *, needs_block: bool) -> list[list[Step]]:
+    """Return the steps of a plan in a situation, in the three parts of DUTIES."""
+    fields: tuple[Any, ...] = (*msgspec.structs.astuple(situation), cached, statement, needs_block)
+    case = Case(*fields)
+    return [[step for step, applies in duties if applies(case)] for duties in DUTIES]

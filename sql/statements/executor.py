@@ -33,7 +33,6 @@ from dsdb.sql.bind.context.effects import (
 )
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.nested import assignment_to
-from dsdb.sql.catalog.rights import Access
 from dsdb.sql.cursors.lazy_rows import FetchedRows
 from dsdb.sql.errors import (
     CannotConnectNowError,
@@ -75,6 +74,7 @@ from dsdb.sql.statements.executemany import may_run_together
 from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
+from dsdb.sql.statements.transactions.block_catalog import client_error
 from dsdb.sql.statements.transactions.one_commit_changes import run_in_one_commit
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_block
@@ -122,6 +122,8 @@ class StatementExecutor:
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
+        if session.finish_log_in is not None:
+            await session.finish_log_in()
         transaction, slots, result = session.transaction, session.slots, None
         if slots.running >= slots.limit and is_counted and transaction is None and not session.locks.claims:
             await slots.wait(statement.text)
@@ -210,7 +212,7 @@ class StatementExecutor:
         """Run a statement in transactions of its own until one succeeds.  is_weak: the session's isolation level applies."""
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
         start_ts: Timestamp | None = None
-        calls, settings, sequences = CallRecord(), session.settings, (session.sequence_values.copy(), session.last_sequence)
+        calls, before = CallRecord(), (settings := session.settings, session.sequence_values.copy(), session.last_sequence)
         services, attempt, spent_s, needs_block, has_conflicted = self._services, 0, 0.0, False, False
         while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
             began = services.clock()
@@ -221,11 +223,8 @@ class StatementExecutor:
             try:
                 catalog = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
                 catalog = session.temporary.shown_in(catalog) if session.temporary.number else catalog
-                session.transaction_id = None
-                session.statement_txn, execution = (
-                    txn,
-                    Execution(services, session, Attempt(catalog, catalog, calls, has_conflicted, began), catalog, txn),
-                )
+                session.statement_txn, session.transaction_id = txn, None
+                execution = Execution(services, session, Attempt(catalog, catalog, calls, has_conflicted, began), catalog, txn)
                 try:
                     return await run_attempt(self._planner, execution, statement, parameters, services.now(), Scope.AUTOCOMMIT)
                 except BaseException as error:
@@ -249,9 +248,7 @@ class StatementExecutor:
                     has_conflicted = True
                     await trio.sleep(min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX))
                 attempt += not isinstance(error, FencedTableError)
-            # The next attempt must find the session as the first one did.
-            session.sequence_values, session.last_sequence = sequences[0].copy(), sequences[1]
-            session.locks.undo_attempt()
+            session.undo_attempt(before)
             calls.restart_transaction()
             if needs_block:
                 return await self._transactions.run_alone(session, statement, parameters, calls=calls)
@@ -278,6 +275,8 @@ class StatementExecutor:
 
         types: of the first parameters, UNKNOWN for those that the context decides.  Raises SqlErrors about the statement.
         """
+        if session.finish_log_in is not None:
+            await session.finish_log_in()
         if type(statement.tree) is TransactionStatement:
             return PreparedStatement(statement=statement, types=(), columns=None)
         if _SHOWS.match(masked(statement.text[:SYNCHRONOUS_CHARS_MAX])) and not statement.parameters:
@@ -307,6 +306,8 @@ class StatementExecutor:
 
     async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
         """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""
+        if session.finish_log_in is not None:
+            await session.finish_log_in()
         return await find_types(self._services, session, oids)
 
     def now(self, session: SessionState) -> int:
@@ -363,9 +364,7 @@ class StatementExecutor:
         try:
             return await past_timestamp(text, self._services)
         except PortError as error:
-            catalog = await self._services.catalogs.acquire()
-            self._services.catalogs.release(catalog)
-            raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
+            raise await client_error(error, session, self._services.catalogs) from error
 
 
 async def _renew_lease(services: StatementServices, txn: Transaction) -> None:

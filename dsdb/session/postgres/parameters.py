@@ -6,6 +6,7 @@ Not here: the forms of values (`dsdb.protocol.postgres.values`), and users' type
 """
 
 from functools import partial
+from itertools import cycle
 
 from dsdb.protocol.postgres.messages import Bind
 from dsdb.protocol.postgres.transcoding import decode_binary
@@ -20,17 +21,12 @@ from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.statements.describe import needs_conversion, sent_type
 from dsdb.sql.types.builtin.integers import SAFE_DIGITS
 from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
-from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, UNKNOWN
 from dsdb.sql.types.times.clock import read_by_clock
 
 FORMS_MAX = 16
 """Combinations of text and binary values that are kept for one list of types."""
 _INTEGER_BYTES = {SMALLINT: 2, INT: 4, BIGINT: 8}
-
-
-def value_formats(message: Bind) -> tuple[bool, ...]:
-    """Tell for each value of a Bind whether it is binary."""
-    return message.formats if len(message.formats) > 1 else (message.formats or (False,)) * len(message.values)
 
 
 def decoded_parameters(message: Bind, prepared: Prepared, settings: Settings) -> tuple[Parameter, ...]:
@@ -44,20 +40,15 @@ def decoded_parameters(message: Bind, prepared: Prepared, settings: Settings) ->
         return ()
     found: list[Parameter] = []
     arrays: list[Holding] = []
-    for data, (type_, is_binary, digits, size, is_text) in zip(
-        message.values, prepared.forms.get(message.formats) or _forms(message, prepared)
-    ):
-        if data is None:
-            found.append(
-                _parameter(None, len(found), is_binary, prepared, settings, arrays)
-                if is_binary or prepared.needs_catalog
-                else Parameter(type_, None)
-            )
-        elif len(data) <= digits and data.isdigit():
+    forms = prepared.forms.get(message.formats) or _forms(message, prepared)
+    for data, (type_, is_binary, digits, size, is_text) in zip(message.values, forms):
+        if data is None and (is_text or digits or size > 0):
+            found.append(Parameter(type_, None))
+        elif data and len(data) <= digits and data.isdigit():
             found.append(Parameter(type_, int(data)))
-        elif len(data) == size:
+        elif data and len(data) == size:
             found.append(Parameter(type_, int.from_bytes(data, signed=True)))
-        elif is_text and data.isascii() and 0 not in data:
+        elif data and is_text and data.isascii() and 0 not in data:
             found.append(Parameter(type_, data.decode()))
         else:
             found.append(_parameter(data, len(found), is_binary, prepared, settings, arrays))
@@ -66,17 +57,16 @@ def decoded_parameters(message: Bind, prepared: Prepared, settings: Settings) ->
 
 def _forms(message: Bind, prepared: Prepared) -> list[ParameterForm]:
     """Decide how the values of a Bind are read, for all that have the same formats."""
-    pairs = list(zip(prepared.types, value_formats(message)))
-    known = {pair: _form(*pair) for pair in dict.fromkeys(pairs)}
+    pairs = list(zip(prepared.types, cycle(message.formats or [False])))
+    known = {
+        (type_, is_binary): (type_, True, 0, _INTEGER_BYTES.get(type_, -1), type_ in PLAIN_TEXTS)
+        if is_binary
+        else (type_, False, SAFE_DIGITS.get(type_, 0), -1, type_ in PLAIN_TEXTS or type_ == UNKNOWN)
+        for type_, is_binary in dict.fromkeys(pairs)
+    }
     if len(prepared.forms) >= FORMS_MAX:
         prepared.forms.clear()
     return prepared.forms.setdefault(message.formats, [known[pair] for pair in pairs])
-
-
-def _form(type_: SqlType, is_binary: bool) -> ParameterForm:
-    if is_binary:
-        return ParameterForm(type_, True, 0, _INTEGER_BYTES.get(type_, -1), type_ in PLAIN_TEXTS)
-    return ParameterForm(type_, False, SAFE_DIGITS.get(type_, 0), -1, type_ in PLAIN_TEXTS or type_ == UNKNOWN)
 
 
 def _parameter(data: bytes | None, at: int, is_binary: bool, prepared: Prepared, settings: Settings, arrays: list[Holding]) -> Parameter:

@@ -6,7 +6,7 @@ even one that fails, or the next Query.
 
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 import msgspec
 
@@ -23,20 +23,9 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.prepared import PREPARED_MAX
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
-
-class ParameterForm(NamedTuple):
-    """How a parameter is read (`parameters`).  Most values are integers or ASCII texts, which need no decoder.
-
-    digits: of the longest integer as text; size: of a binary integer, else -1; is_text: ASCII stands for itself.
-    """
-
-    type: SqlType
-    is_binary: bool
-    digits: int
-    size: int
-    is_text: bool
-
-
+ParameterForm: TypeAlias = tuple[SqlType, bool, int, int, bool]
+"""How a parameter is read, so that integers and ASCII texts need no decoder: its type; whether it is binary; the digits of the longest
+integer as text; the size of a binary integer, else -1; and whether ASCII stands for itself."""
 Forms: TypeAlias = dict[tuple[bool, ...], list[ParameterForm]]
 
 
@@ -63,9 +52,8 @@ class Prepared:
         self.type_ids = type_ids
         self.parameters = statement.parameters if isinstance(statement, ParsedStatement) else len(type_ids)
         """Their number."""
-        types, needs_catalog, forms = (_known_declared if self.parameters + len(type_ids) <= VALUES_MAX else _declared)(
-            type_ids, self.parameters
-        )
+        declare = _known_declared if self.parameters + len(type_ids) <= VALUES_MAX else _declared
+        types, needs_catalog, forms = declare(type_ids, self.parameters)
         self.types = types
         """The declared type of each parameter; UNKNOWN if it has none, or one that dsdb lacks."""
         self.needs_catalog = needs_catalog

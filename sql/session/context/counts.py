@@ -23,7 +23,8 @@ _DEADLOCK = "40P01"
 
 def _counts_of(table: TableDescriptor, execution: Execution) -> Sequence[TableCounts]:
     """Return the counts of a table at the node, and in the open transaction if there is one."""
-    of_node, transaction = execution.services.cluster.counters.of_table(table.table_id, table.database_id), execution.session.transaction
+    counters, transaction = execution.services.cluster.counters, execution.session.transaction
+    of_node = counters.tables.get(table.table_id) or counters.of_table(table.table_id, table.database_id)
     if transaction is None:
         return (of_node,)
     known = transaction.counts

@@ -13,7 +13,7 @@ def begin_epoch(session: SessionState, statement: ParsedStatement | None, catalo
     """Give a session the epoch for the catalogue of its statement, and return it.  Raises InvalidAuthorizationError."""
     context = plan_context(session, statement, catalog)
     settings = session.settings
-    stamp = f"{services.epochs.number} {catalog.version} {settings['executor']} {settings['enable_indexscan']} {context}"
+    stamp = f"{services.epochs.number} {catalog.version} {settings.of_trees} {context}"
     is_guarded = bool(catalog.fences or services.watches.by_table)
     epoch = Epoch(catalog, stamp, context, is_guarded, database_counts(session, services))
     services.epochs.current.add(epoch)

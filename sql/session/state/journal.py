@@ -40,6 +40,8 @@ CHAR_BYTES = 16
 
 _NESTED = frozenset({tuple, list})
 
+SessionMark: TypeAlias = tuple[Settings, Mapping[int, int], int | None]
+"""What a statement that runs again must find as before: the settings, the values of `currval`, and the sequence of `lastval`."""
 Failure: TypeAlias = tuple[str, str, str | None]
 """SQLSTATE, message and detail of an error."""
 
@@ -69,10 +71,8 @@ class JournalStatement(msgspec.Struct, eq=False):
 
     statement: ParsedStatement
     parameters: Sequence[Parameter]
-    settings: Settings
+    before: SessionMark
     constraint_modes: Mapping[str, bool]
-    sequence_values: Mapping[int, int]
-    last_sequence: int | None
     calls: CallRecord
     query_text: str | None
     cursors: int
@@ -110,7 +110,7 @@ class Journal(msgspec.Struct, eq=False):
         outcome, results = step.outcome, step.calls.results
         if results > RESULTS_MAX:
             self.close()
-        size = STEP_BYTES + CHAR_BYTES * len(step.statement.text) + VALUE_BYTES * (results + len(step.sequence_values))
+        size = STEP_BYTES + CHAR_BYTES * len(step.statement.text) + VALUE_BYTES * (results + len(step.before[1]))
         for notice in outcome.notices:
             size += STEP_BYTES + len(notice.message)
         rows: list[Any] = [tuple(map(value_of_parameter, step.parameters)), *step.next_runs, *outcome.rows]

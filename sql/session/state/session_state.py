@@ -6,7 +6,8 @@ Invariants:
 
 import difflib
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from operator import attrgetter
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
@@ -26,6 +27,7 @@ from dsdb.sql.session.settings.values import RoleIds, Settings, check_within
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.cursors import OpenCursors
 from dsdb.sql.session.state.epoch import NO_EPOCH
+from dsdb.sql.session.state.journal import SessionMark
 from dsdb.sql.session.state.listeners import Listener
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.statement_slots import StatementSlots
@@ -76,6 +78,10 @@ class SessionState:
     id_snapshot: tuple[int, str] | None = None
     """The last result of pg_current_snapshot(), after its timestamp."""
 
+    epoch = NO_EPOCH
+    """That of its last statement."""
+    finish_log_in: Callable[[], Awaitable[None]] | None = None
+    """Must succeed before its first statement, if it has opened before a restarted node had read the settings and the catalogue."""
     slots = StatementSlots(sys.maxsize)
     """Limits the statements that run at once.  Sessions without a client have no limit."""
     _settings_bytes = 0
@@ -109,8 +115,6 @@ class SessionState:
         """The source of each default other than dsdb's own, in the words of `pg_settings.source`."""
         self.settings = Settings(self.defaults)
         """Each change replaces the whole mapping, so a transaction can keep the earlier one without a copy."""
-        self.epoch = NO_EPOCH
-        """That of its last statement."""
         self.transaction: OpenTransaction | None = None
         self.statement_txn: Transaction | None = None
         """Transaction of the running statement outside a block, for system.transactions."""
@@ -340,16 +344,22 @@ class SessionState:
         if self.settings.lasting is not None:
             self.restore_settings(self.settings.lasting)
 
-    def statement_values(self) -> tuple[int, ...]:
-        """Return the values that end the parameters of the running statement (`binder.STATEMENT_VALUES`)."""
-        return self.statement_began, self.now, self.caller.number
-
     def restore_settings(self, settings: Settings) -> None:
         """Replace all settings with an earlier mapping."""
         self.settings, self.user = settings, settings["session_authorization"]
         self.read_only = settings["default_transaction_read_only"] == "on"
         self.memory.limit(*settings.memory_bytes)
         self.end_epoch()
+
+    def return_to(self, mark: SessionMark) -> None:
+        """Return to earlier settings and values of sequences."""
+        self.restore_settings(mark[0])
+        self.sequence_values, self.last_sequence = dict(mark[1]), mark[2]
+
+    def undo_attempt(self, before: SessionMark) -> None:
+        """Undo what a failed attempt has done to the session, so that the next one finds it as the first did."""
+        self.return_to(before)
+        self.locks.undo_attempt()
 
     def use_database(self, name: str) -> None:
         """Go on in another database."""
@@ -359,6 +369,10 @@ class SessionState:
     def end_epoch(self) -> None:
         """Make the next statement check its plan, after a change of the session on which plans depend."""
         self.epoch = NO_EPOCH
+
+
+statement_values: Callable[[SessionState], tuple[int, ...]] = attrgetter("statement_began", "now", "caller.number")
+"""Returns the values that end the parameters of the running statement (`binder.STATEMENT_VALUES`)."""
 
 
 def changeable_setting(name: str) -> Setting:

@@ -48,6 +48,7 @@ from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting, OutOfStepError
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
+from dsdb.sql.session.state.session_state import statement_values
 from dsdb.sql.statements.audit import note_failure, note_statement
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
@@ -348,7 +349,7 @@ async def _run_once(
     before, locks = root.catalog, session.locks
     execution = Execution(root.services, session, root.attempt, before, txn, caller.is_in_block, False, False, root.draft, root, caller)
     execution.text, execution.tables, execution.plan, execution.reader = statement.text, cached.tables, plan, nesting.reader
-    execution.parameters = cached.values(parameters, session.statement_values())
+    execution.parameters = cached.values(parameters, statement_values(session))
     mark_statement(cached.is_long or (cached.may_be_heavy and are_heavy([*map(value_of_parameter, parameters)])))
     if root.attempt.left:
         check_found(root.attempt, cached.tables)

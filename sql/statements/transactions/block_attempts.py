@@ -82,7 +82,7 @@ class BlockAttempts:
             txn.begin_statement()
         # FETCH reads on at the snapshot of its cursor.
         has_snapshot = isolation is Isolation.READ_COMMITTED and not isinstance(statement.tree, (FetchStatement, CloseStatement))
-        settings, cursors, sequences = session.settings, session.cursors.opened, (session.sequence_values.copy(), session.last_sequence)
+        before, cursors = (session.settings, session.sequence_values.copy(), session.last_sequence), session.cursors.opened
         result: Result | None = None
         try:
             while result is None:
@@ -114,10 +114,8 @@ class BlockAttempts:
                         raise
                     if transaction.undo_mark is not None:
                         txn.rollback_to(transaction.undo_mark)
-                    session.restore_settings(settings)
-                    session.sequence_values, session.last_sequence = sequences[0].copy(), sequences[1]
+                    session.undo_attempt(before)
                     await session.cursors.close_after(cursors)
-                    session.locks.undo_attempt()
                     if isinstance(error, FencedTableError):
                         await catalogs.wait_unfenced(error.table_id)
                     elif isinstance(error, DeadlineExceededError):

@@ -9,11 +9,14 @@ from collections.abc import Awaitable
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.draft import check_used
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.temporary import shared_tables
+from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation
+from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, PortError
 from dsdb.sql.session.context.catalog_source import CatalogSource
 from dsdb.sql.session.context.execution import Execution, Plan
+from dsdb.sql.session.context.port_failures import to_sql_error
 from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Result
@@ -130,3 +133,9 @@ async def newest_catalog(catalogs: CatalogSource) -> Catalog:
     catalog = catalogs.acquire_nowait() or await catalogs.acquire()
     catalogs.release(catalog)
     return catalog
+
+
+async def client_error(error: PortError, session: SessionState, catalogs: CatalogSource) -> SqlError:
+    """Return the client's error for a failure outside any plan."""
+    catalog = await newest_catalog(catalogs)
+    return to_sql_error(error, catalog, Access(catalog, session.current_user))

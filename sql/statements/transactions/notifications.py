@@ -12,12 +12,10 @@ Invariants:
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import DeadlineExceededError, PortError, Transaction, TransactionRetryError
-from dsdb.sql.session.context.port_failures import to_sql_error
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.transactions.block_catalog import client_error
 
 ATTEMPTS_MAX = 5
 """Attempts at a commit of notifications alone.  Only a move of a lease can fail one."""
@@ -40,7 +38,7 @@ async def changing_channels(session: SessionState, services: Services, txn: Tran
         try:
             services.listeners.add(listener, new, await services.begin().read_timestamp())
         except PortError as error:
-            raise await _sql_error(error, session, services) from error
+            raise await client_error(error, session, services.catalogs) from error
     is_committed = False
     try:
         yield
@@ -62,13 +60,7 @@ async def notify_alone(session: SessionState, services: Services, reader: Transa
             await txn.commit(deadline=await session.locks.deadline())
         except PortError as error:
             if attempt == ATTEMPTS_MAX or not isinstance(error, TransactionRetryError | DeadlineExceededError):
-                raise await _sql_error(error, session, services) from error
+                raise await client_error(error, session, services.catalogs) from error
         else:
             session.note_commit()
             return
-
-
-async def _sql_error(error: PortError, session: SessionState, services: Services) -> SqlError:
-    catalogs = services.catalogs
-    catalogs.release(catalog := catalogs.acquire_nowait() or await catalogs.acquire())
-    return to_sql_error(error, catalog, Access(catalog, session.current_user))

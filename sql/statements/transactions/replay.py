@@ -77,18 +77,6 @@ class Replayer:
         self._services = services
         self._attempt = attempts.attempt
 
-    async def undo(
-        self, session: SessionState, transaction: OpenTransaction, step: JournalStatement, error: Exception, *, had_draft: bool
-    ) -> None:
-        """After a conflict, return the session to its state before a statement, which may run again."""
-        if isinstance(error, CONFLICTS):
-            # It must not find its own schema changes then.  With an earlier draft nothing is replayed.
-            transaction.draft = transaction.draft if had_draft else None
-            session.locks.undo_attempt()
-            session.restore_settings(step.settings)
-            session.sequence_values, session.last_sequence = dict(step.sequence_values), step.last_sequence
-            await session.cursors.close_after(step.cursors)
-
     async def replay(
         self, session: SessionState, transaction: OpenTransaction, conflict: Exception, began: float, *, is_commit: bool = False
     ) -> bool:
@@ -169,8 +157,7 @@ class Replayer:
         return True
 
     async def _repeat_statement(self, session: SessionState, transaction: OpenTransaction, step: JournalStatement) -> bool:
-        session.restore_settings(step.settings)
-        session.sequence_values, session.last_sequence = dict(step.sequence_values), step.last_sequence
+        session.return_to(step.before)
         transaction.constraint_modes, session.query_text, session.statement_began = step.constraint_modes, step.query_text, step.began
         calls = transaction.calls = step.calls.for_replay()
         RUNNING_CALLS.set(calls)

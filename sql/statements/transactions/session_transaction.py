@@ -25,7 +25,6 @@ import trio
 from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_always_serializable, is_refused_in_block
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
-from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
     ActiveTransactionError,
     CannotConnectNowError,
@@ -50,7 +49,7 @@ from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededEr
 from dsdb.sql.session.commands.exported_snapshots import import_snapshot
 from dsdb.sql.session.context.counts import report_committed
 from dsdb.sql.session.context.execution import StatementServices
-from dsdb.sql.session.context.port_failures import RETRY_HINT, DeadlockDetectedError, FencedTableError, fenced_table, to_sql_error
+from dsdb.sql.session.context.port_failures import RETRY_HINT, DeadlockDetectedError, FencedTableError, fenced_table
 from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.journal import Journal, JournalStatement
@@ -59,12 +58,12 @@ from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState, is_plain_setting
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
-from dsdb.sql.statements.transactions.block_catalog import newest_catalog
+from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
 from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.statements.transactions.recording import record_failure
-from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS, Replayer
+from dsdb.sql.statements.transactions.replay import CONFLICTS, PAUSE_SECONDS, Replayer
 from dsdb.sql.statements.transactions.table_fences import fencing_tables
 from dsdb.sql.statements.transactions.temporary_commit import TemporaryCommit
 from dsdb.storage.errors import CorruptionError
@@ -217,16 +216,18 @@ class SessionTransactions:
             began, draft = self._services.clock(), transaction.draft
             catalog = transaction.catalog if draft is None else draft.catalog
             catalog = catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
-            modes, sequences, last = transaction.constraint_modes, session.sequence_values.copy(), session.last_sequence
-            step = JournalStatement(
-                statement, parameters, session.settings, modes, sequences, last, calls, session.query_text, cursors.opened
-            )
+            before = session.settings, session.sequence_values.copy(), session.last_sequence
+            step = JournalStatement(statement, parameters, before, transaction.constraint_modes, calls, session.query_text, cursors.opened)
             RUNNING_CALLS.set(calls)
             try:
                 result = await self._block_attempts.attempt(session, transaction, catalog, statement, parameters, step)
                 break
             except (PortError, CorruptionError, FencedTableError, OutdatedTableError) as error:
-                await self._replayer.undo(session, transaction, step, error, had_draft=draft is not None)
+                if isinstance(error, CONFLICTS):
+                    # It may run again, and must not find its own schema changes then.  With an earlier draft nothing is replayed.
+                    transaction.draft = None if draft is None else transaction.draft
+                    session.undo_attempt(before)
+                    await cursors.close_after(step.cursors)
                 if await self._replayer.replay(session, transaction, error, began):
                     continue
                 is_first = transaction.catalog is None and not session.inputs.is_spent
@@ -352,8 +353,7 @@ class SessionTransactions:
                     raise ActiveTransactionError("AS OF SYSTEM TIME must be set before any query")
                 transaction.read_past(self._services.begin(read_ts=await past_timestamp(statement.as_of, self._services)))
         except PortError as error:
-            catalog = await newest_catalog(self._services.catalogs)
-            raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
+            raise await client_error(error, session, self._services.catalogs) from error
         if statement.level is not None:
             transaction.set_level(statement.level, session.settings)
         if statement.deferrable is not None:
@@ -376,12 +376,16 @@ class SessionTransactions:
             if transaction.deferred:
                 await self._run_deferred(session, transaction)
             if session.cursors.by_name:
-                await self._persist_cursors(session)
+                await session.cursors.persist()
             if transaction.txn.channel_commands is None:
                 await self._commit_transaction(session, transaction)
             else:
-                await self._commit_with_channels(session, transaction)
+                async with changing_channels(session, self._services, transaction.txn):
+                    await self._commit_transaction(session, transaction)
             is_committed = True
+        except BaseException:
+            await self.end(session)
+            raise
         finally:
             await session.cursors.end_transaction(is_committed=is_committed)
             session.end_local_settings()
@@ -392,62 +396,41 @@ class SessionTransactions:
         inputs, session.inputs = session.inputs, NO_INPUTS
         try:
             result = await self.run_within(session, _CHECK_CONSTRAINTS, ())
-        except BaseException:
-            await self.end(session)
-            raise
         finally:
             session.inputs = inputs
         transaction.is_checked, transaction.last_notices = True, result.notices
 
-    async def _commit_with_channels(self, session: SessionState, transaction: OpenTransaction) -> None:
-        try:
-            async with changing_channels(session, self._services, transaction.txn):
-                await self._commit_transaction(session, transaction)
-        except SqlError:
-            await self.end(session)
-            raise
-
-    async def _persist_cursors(self, session: SessionState) -> None:
-        try:
-            await session.cursors.persist()
-        except BaseException:
-            await self.end(session)
-            raise
-
     async def _commit_transaction(self, session: SessionState, transaction: OpenTransaction) -> None:
         """Commit the transaction's attempt; after a conflict, the one that a replay has made."""
+        services = self._services
         while True:
             if not transaction.is_checked and transaction.deferred:
                 # Only a replay has deferred something.
                 await self._run_deferred(session, transaction)
-            if transaction.txn.relies_on_locks and not await self._confirm_locks(session, transaction):
-                continue
-            own = (
-                TemporaryCommit(session, transaction, self._services) if transaction.draft is not None or session.temporary.number else None
-            )
-            draft = None if own is None else own.prepare()
-            if not transaction.has_written and draft is None:
+            began, has_temporary = services.clock(), transaction.draft is not None or session.temporary.number
+            try:
+                if transaction.txn.relies_on_locks:
+                    await transaction.txn.confirm_locks()
+                own = TemporaryCommit(session, transaction, services) if has_temporary else None
+                if own is not None and (draft := own.prepare()) is not None:
+                    committed = partial(self._note_commit, session, transaction, own)
+                    await commit_with_draft(session, transaction, draft, services, committed)
+                    return
+                if transaction.has_written:
+                    ts = await self._commit_writes(session, transaction)
+                    break
                 # A read-only transaction needs no commit: all that it read was there at its read timestamp.
                 if transaction.txn.channel_commands is not None:
-                    await notify_alone(session, self._services, transaction.txn)
+                    await notify_alone(session, services, transaction.txn)
                 session.transaction = None
-                return await transaction.txn.rollback()
-            began = self._services.clock()
-            try:
-                if draft is not None:
-                    committed = partial(self._note_commit, session, transaction, own)
-                    return await commit_with_draft(session, transaction, draft, self._services, committed)
-                ts = await self._commit_writes(session, transaction)
+                await transaction.txn.rollback()
+                return
             except (SqlError, PortError) as error:
                 if session.transaction is None:
                     raise  # it was committed
                 await self._replay_or_end(session, transaction, error, began)
-                continue
-            except BaseException:
-                await self.end(session)
-                raise
-            self._services.commits.add((ts, session.login_user, session.pid, transaction.writers))
-            return self._note_commit(session, transaction, own)
+        services.commits.add((ts, session.login_user, session.pid, transaction.writers))
+        self._note_commit(session, transaction, own)
 
     def _note_commit(self, session: SessionState, transaction: OpenTransaction, temporary: TemporaryCommit | None) -> None:
         session.transaction = None
@@ -456,19 +439,6 @@ class SessionTransactions:
         transaction.end_imports(ImportEnd.SUCCEEDED)
         report_committed(session, self._services)
         session.note_commit()
-
-    async def _confirm_locks(self, session: SessionState, transaction: OpenTransaction) -> bool:
-        """Return False if a query has lost its locks, and a replay has taken them again."""
-        began = self._services.clock()
-        try:
-            await transaction.txn.confirm_locks()
-        except (SqlError, PortError) as error:
-            await self._replay_or_end(session, transaction, error, began)
-            return False
-        except BaseException:
-            await self.end(session)
-            raise
-        return True
 
     async def _replay_or_end(self, session: SessionState, transaction: OpenTransaction, error: SqlError | PortError, began: float) -> None:
         """Replay a transaction whose commit has failed, or else end it and raise the client's error."""
@@ -495,10 +465,8 @@ class SessionTransactions:
     async def _commit_writes(self, session: SessionState, transaction: OpenTransaction) -> Timestamp:
         catalogs = self._services.catalogs
         await transaction.txn.wait_for_large()
-        if transaction.txn.has_flushed:
-            # Its commit may take long, and must end within the lease.
-            await catalogs.renew()
-        elif catalogs.is_old:
+        # The commit of flushed writes may take long, and must end within the lease.
+        if transaction.txn.has_flushed or catalogs.is_old:
             await catalogs.renew()
         base = transaction.catalog
         assert base is not None, "it has written"
