@@ -13,7 +13,7 @@ Invariants:
 """
 
 from dsdb.kv.errors import AmbiguousResult, Conflict, DeadlinePassed, Gone, KvError, RangeKeyMismatch, Refused
-from dsdb.kv.requests import BumpReply, CommitReply, CommitRequest, OutcomeReply, RefuseRequest
+from dsdb.kv.requests import BumpReply, CommitReply, CommitRequest, OutcomeReply, RefuseRequest, key_of
 from dsdb.ranges import CachedRange, FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import CommitDisturbedError, PortError, TransactionRetryError
@@ -50,7 +50,7 @@ class OneRangeCommit:
         self._counters = counters
         self.plan = plan
         self._first_ts = MIN_TIMESTAMP
-        keys = [write.key for write in plan.writes]
+        keys = list(map(key_of, plan.writes))
         self._least, self._greatest = min(keys), max(keys)
         self._copies = SentCopies()
         self._has_sent = False

@@ -8,6 +8,7 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
+from operator import itemgetter
 from typing import TypeAlias, TypeVar
 
 import trio
@@ -161,20 +162,13 @@ class Sender:
         self, groups: Groups[P], firsts: Sequence[FirstTry | None], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
     ) -> Iterable[tuple[tuple[P, ...], Reply | KvError]]:
         """Finish one request for each group.  Only those whose first try fails, or was not made, need `send`."""
-        found: dict[tuple[P, ...], Reply | KvError] = {}
         began = self._begin()
-        for (_, group), first in zip(groups, firsts) if all(firsts) else ():
-            answer = None if first is None else first.answer
-            if isinstance(answer, Pending):
-                await answer.wait_settled()
-            if (reply := answer.peek() if isinstance(answer, Pending) else answer) is None:
-                break
-            found[group] = reply
+        results = list[Reply | KvError](await first_replies(firsts) if all(firsts) else ())
         self._spend_budget(began)
-        if rest := list(zip(groups, firsts))[len(found) :]:
+        if rest := list(zip(groups, firsts))[len(results) :]:
             asks = [partial(self.send, *_request_of(*each, ask), None, first) for each, first in rest]
-            found.update(zip([group for (_, group), _ in rest], await self.round(asks, are_begun=all(firsts[1:]))))
-        return found.items()
+            results += await self.round(asks, are_begun=all(firsts[1:]))
+        return zip(map(itemgetter(1), groups), results)
 
     async def _send_in_lanes(
         self,
@@ -226,6 +220,19 @@ class Sender:
         slow_s = self._called_at - began - BUDGET_MIN_S
         if slow_s > 0:
             self.budget_s = max(self.budget_s - slow_s, BUDGET_MIN_S)
+
+
+async def first_replies(firsts: Sequence[FirstTry | None], *, is_shielded: bool = False) -> list[Reply]:
+    """Wait for the replies to first tries, up to one that has failed or was not made.  is_shielded: in spite of a cancellation."""
+    replies: list[Reply] = []
+    for first in firsts:
+        answer = None if first is None else first.answer
+        if isinstance(answer, Pending):
+            await answer.wait_settled(is_shielded=is_shielded)
+        if (reply := answer.peek() if isinstance(answer, Pending) else answer) is None:
+            break
+        replies.append(reply)
+    return replies
 
 
 def _request_of(

@@ -427,14 +427,14 @@ class KvTransaction(TxnReads, eq=False):
             snapshot = self._snapshot if weak is None else await self._before_commit(self._settle(weak))
             self._is_committing = True
             commit = BufferedCommit(self._sender, services.counters, services.cleaner)
-            commit.begin(self._plan(snapshot, deadline))
-            ts = await commit.finish()
+            ts = await commit.run(self._plan(snapshot, deadline))
         except WriteBlockedError:
             raise
         except BaseException:
             self._end_commit(False)
             raise
-        if self._locks is not None and commit.has_intents:
+        self._sender.oracle.observe(ts)
+        if self._locks is not None and commit.many is not None:
             self._locks.announce_commit(self._buffer.by_key, ts)
         self._end_commit(True, None if self._locks is None else self._locks.keys_outside(self._buffer.by_key))
         return ts

@@ -365,27 +365,22 @@ def evaluate_commit(
         require_current(replica, lookup)
     if lookup is None or not lookup.has_versions:
         bound, newest, existing = bound_of_writes(replica, keys, writes, ts, attempt)
-        newest_ts = max(newest.values())
     else:
         bound = cache.bound(keys, ts, attempt)
         if lookup.newest_ts >= ts:
             bound = max(bound, lookup.newest_ts)
-        newest_ts, existing = lookup.newest_ts, lookup.existing
+        newest, existing = dict.fromkeys(keys, lookup.newest_ts), lookup.existing
     least = max(cache.low, replica.machine.state.threshold)
     if bound or ts <= least:
         return BumpReply(max(bound, least))
     if request.lows:
         checks = [(point_span(key), low) for key, low in request.lows]
         _refresh(replica, (), min([low for _, low in checks]), ts, attempt, searched=checks)
-    if request.reads and request.read_ts is not None and ts > request.read_ts:
-        # Rule 8d.  Most reads are of the keys that are written, whose newest versions have just been looked up.
-        searched: Sequence[Span] = request.reads
-        if lookup is not None and ts <= lookup.unchanged_to:
-            searched = ()
-        elif newest_ts <= request.read_ts:
-            written = set(keys)
-            searched = [span for span in searched if span.start not in written or span.end != span.start + b"\x00"]
-        _refresh(replica, request.reads, request.read_ts, ts, attempt, searched=zip(searched, repeat(request.read_ts)))
+    if request.reads and (low := request.read_ts) is not None and ts > low:
+        # Rule 8d.  Most reads are of written keys.  Their newest versions have just been looked up, and the new ones keep writers above.
+        spans = [span for span in request.reads if newest.get(span.start, ts) > low or span.end != span.start + b"\x00"]
+        searched = () if lookup is not None and ts <= lookup.unchanged_to else spans
+        _refresh(replica, spans, low, ts, attempt, searched=zip(searched, repeat(low)))
     if existing is not None:
         # The error tells the client that the key exists at this timestamp, which makes it a read.
         cache.note_key(existing, ts, None)

@@ -521,11 +521,10 @@ class TxnLocks:
 
     def keys_outside(self, written: Collection[bytes]) -> list[bytes]:
         """Return the noted keys (ascending) outside the ranges of some written keys."""
-        router = self._sender.router
-        written_keys = sorted(written)
-        return [
-            key for key in self.keys_besides(written) if (entry := router.cache.lookup(key)) is None or not entry.keys_among(written_keys)
-        ]
+        if not (others := self.keys_besides(written)):
+            return others
+        lookup, ascending = self._sender.router.cache.lookup, sorted(written)
+        return [key for key in others if (entry := lookup(key)) is None or not entry.keys_among(ascending)]
 
     def end(self, unreleased: Sequence[bytes] | None = None) -> None:
         """Release all locks.  unreleased: after a commit, the noted keys (ascending) whose locks its outcome does not release."""
