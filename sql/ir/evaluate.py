@@ -301,7 +301,8 @@ class ScalarWriter:
         if call_of(node) != TESTED_ITEMS:
             source.line(f"{holds}({tuple_of([term, *others])}, {self.parameters})")
             return term
-        return source.assign(f"all({holds}({tuple_of(['item', *others])}, {self.parameters}) for item in {term} or ())")
+        item = source.local("item")
+        return source.assign(f"all({holds}({tuple_of([item, *others])}, {self.parameters}) for {item} in {term} or ())")
 
     def _connector(self, node: And | Or) -> str:
         decisive, (first, *others) = isinstance(node, Or), flattened(node, type(node))

@@ -44,11 +44,11 @@ def write_nested_loop(join: NestedLoop, pipeline: Pipeline, flow: Flow) -> None:
     match, lookup = Match((Decode(reader.decode, scan.columns), *steps), join.arguments, unmatched), _Lookup(join, reader)
 
     def take(batch: Batch) -> None:
-        rows = pipeline.rows(batch)
-        with source.block(f"if {rows}"):
-            flow.take(
-                Batch(source.assign(f"await {source.bind(lookup.pairs, 'look_up')}({rows}, run)", "pairs"), join.source.columns, (match,))
-            )
+        rows, at, size = pipeline.rows(batch), source.local("at"), source.assign(f"max({flow.wanted}, {RUNS_MAX})", "size")
+        with source.block(f"for {at} in range(0, len({rows}), {size})"):
+            pairs = source.assign(f"await {source.bind(lookup.pairs, 'look_up')}({rows}[{at} : {at} + {size}], run)", "pairs")
+            flow.take(Batch(pairs, join.source.columns, (match,)))
+            source.line(f"if {flow.wanted} <= 0: break")
 
     pipeline.write(join.source, Flow(take, flow.wanted))
 

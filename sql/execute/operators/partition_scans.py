@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Sequence
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.execute.operators.batching import RUNS_MAX
 from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.run import Consumer, Producer, Run
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run
 from dsdb.sql.execute.operators.sets import is_simple_scan, merging, one_after_another
 from dsdb.sql.plan.operators import Operator, PartitionScan
 
@@ -17,16 +17,16 @@ LEAF_COST = 20
 
 def compile_partition_scan(scan: PartitionScan, compile_: Compile) -> Producer:
     """Compile the scan of a partitioned table."""
-    compiled: dict[Operator, tuple[Producer, bool]] = {}
+    compiled: dict[Operator, tuple[Producer, bool, bool]] = {}
     merge = merging(scan.order, scan.columns, compile_) if scan.order else None
 
-    def plan_of(leaf: TableDescriptor, run: Run) -> tuple[Producer, bool]:
-        """Return the plan of a leaf, and whether it is a simple scan."""
+    def plan_of(leaf: TableDescriptor, run: Run) -> tuple[Producer, bool, bool]:
+        """Return the plan of a leaf, and whether it is a simple scan, and whether it is one that computes nothing."""
         plan = scan.plans.plan(leaf, None if run.meter.is_heavy else run.values, run.execution.services.statistics.of)
         if plan not in compiled:
             if len(compiled) >= COMPILED_MAX:
                 compiled.clear()
-            compiled[plan] = compile_(plan), is_simple_scan(plan)
+            compiled[plan] = compile_(plan), is_simple_scan(plan), is_simple_scan(plan, computes=False)
         return compiled[plan]
 
     async def of_several(leaves: Sequence[TableDescriptor], run: Run, consume: Consumer, wanted: int) -> int:
@@ -40,9 +40,10 @@ def compile_partition_scan(scan: PartitionScan, compile_: Compile) -> Producer:
             for leaf in (in_turn or leaves)[at : at + size]:
                 if run.meter.spend(LEAF_COST):
                     await run.pause()
-                source, is_simple = plan_of(leaf, run)
+                source, is_simple, is_bare = plan_of(leaf, run)
                 sources.append(source)
-                are_simple &= is_simple
+                # A row that nobody wants must not make the statement fail.
+                are_simple &= is_simple if in_turn is None or wanted > ALL // 2 else is_bare
             wanted = await (merge if merge and in_turn is None else one_after_another)(sources, are_simple, run, consume, wanted)
         return wanted
 

@@ -15,7 +15,7 @@ from dsdb.sql.execute.operators.pulling import PulledRows, pull_together
 from dsdb.sql.execute.operators.read_ahead import is_plain
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key, projecting
-from dsdb.sql.ir.scalars import Scalar, SortKey
+from dsdb.sql.ir.scalars import ColumnRef, Scalar, SortKey
 from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Operator, Project, RecursiveUnion, Scan, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
@@ -30,8 +30,11 @@ def compile_append(append: Append, compile_: Compile) -> Producer:
     return lambda run, consume, wanted: one_after_another(sources, are_simple and wanted > ALL // 2, run, consume, wanted)
 
 
-def is_simple_scan(operator: Operator) -> bool:
-    """Tell whether a plan only scans and computes, so that it may begin early and share its first requests with others."""
+def is_simple_scan(operator: Operator, *, computes: bool = True) -> bool:
+    """Tell whether a plan only scans and computes, so that it may begin early and share its first requests with others.
+
+    computes: False to allow only columns, so that no row can make it fail.
+    """
     scalars: list[Scalar] = []
     while isinstance(operator, Filter | Project | Limit):
         counts = filter(None, (operator.limit, operator.offset)) if isinstance(operator, Limit) else ()
@@ -39,7 +42,8 @@ def is_simple_scan(operator: Operator) -> bool:
         operator = operator.source
     if not isinstance(operator, Scan) or not is_plain(operator):
         return False
-    return all(map(is_immediate, scalars := [*scalars, *operator.conditions])) and not may_lengthen(scalars)
+    computed = [node for node in (*scalars, *operator.conditions) if not isinstance(node, ColumnRef)]
+    return not computed or (computes and all(map(is_immediate, computed)) and not may_lengthen(computed))
 
 
 async def one_after_another(sources: Sequence[Producer], share_requests: bool, run: Run, consume: Consumer, wanted: int) -> int:

@@ -45,7 +45,7 @@ class Pruning:
     def __init__(self, source: BaseSource, conditions: Sequence[Scalar]) -> None:
         assert source.tree is not None, source.table.name
         self.tree = tree = source.tree
-        # ConstraintReader are on columns, so each operand becomes one.
+        # Constraints are on columns, so each operand becomes one.
         columns = [ColumnDescriptor(column_id=at, name=str(at), type=each.type) for at, each in enumerate(tree.operands)]
         table, places = msgspec.structs.replace(tree.table, columns=tuple(columns)), {f"operand {at}": at for at in range(len(columns))}
 

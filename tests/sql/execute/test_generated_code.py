@@ -120,6 +120,18 @@ def test_wide_rows_and_long_chains_of_operators_compile(connection) -> None:
     assert connection.execute(chain).fetchall() == [(1, 25), (3, 45)]
 
 
+def test_a_limit_keeps_later_partitions_and_lookups_from_failing(connection) -> None:
+    connection.execute("""
+        CREATE TABLE p (id int PRIMARY KEY, x int) PARTITION BY RANGE (id);
+        CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (200); CREATE TABLE p2 PARTITION OF p FOR VALUES FROM (200) TO (400);
+        INSERT INTO p SELECT g, (g < 200)::int FROM generate_series(0, 399) g;
+        CREATE TABLE o (id int PRIMARY KEY, k int); INSERT INTO o SELECT g, g FROM generate_series(1, 400) g;
+        CREATE TABLE i (id int PRIMARY KEY, z int); INSERT INTO i SELECT g, (g <> 200)::int FROM generate_series(1, 3000) g; ANALYZE""")
+    assert len(connection.execute("SELECT id FROM p WHERE 1 / x = 1 LIMIT 10").fetchall()) == 10
+    joined = "SELECT o.id FROM o JOIN i ON i.id = o.k AND o.k / i.z > 120 ORDER BY o.id LIMIT 3"
+    assert connection.execute(joined).fetchall() == [(121,), (122,), (123,)]
+
+
 def test_explain_shows_the_code(connection) -> None:
     lines = [line for (line,) in connection.execute("EXPLAIN (CODE) SELECT v + 1 FROM n WHERE id = 1").fetchall()]
     assert "n_pkey" in lines[0]
