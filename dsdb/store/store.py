@@ -136,8 +136,6 @@ class Store(LoopEvents):
         self.ticker = Ticker(self._context, self._replicas, self._loop, self.closed_timestamps)
         self._lock_handover = LockHandover(self._context, self._loop.outbox)
         self._serving = RequestServer(self._context, self._replicas)
-        self.try_serve, self.try_start = self._serving.try_serve, self._serving.try_start
-        """Serve a request that needs no wait; None means that it needs `serve`.  A write is answered within `proposal_timeout_s`."""
         self.abandoned_txns = AbandonedTxns(self._context, self._replicas)
         self._splitter = RangeSplitter(self._context, self._replicas, self._serving)
         self._sender = SnapshotSender(self._context, self._replicas, self._loop, transport)
@@ -165,6 +163,8 @@ class Store(LoopEvents):
         self._load()
 
     def _add_handlers(self, disk: Offload) -> None:
+        self.try_serve, self.try_start = self._serving.try_serve, self._serving.try_start
+        """Serve a request that needs no wait; None means that it needs `serve`.  A write is answered within `proposal_timeout_s`."""
         self._serving.handlers |= {SplitRequest: self._splitter.serve, ChangeReplicasRequest: self.changes.serve}
         self._serving.handlers[DescribeRequest] = lambda replica, request: describe(disk, replica, request)
 

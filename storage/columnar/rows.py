@@ -18,7 +18,7 @@ from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.dead_spans import DeadSpans, KnownDeadSpans
-from dsdb.storage.columnar.caches.row_cache import RowCache
+from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.scans import row_scan
 from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader

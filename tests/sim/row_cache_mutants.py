@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from dsdb.storage.columnar.caches.row_cache import RowCache
+from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.engine.batch import Change, ChangeRecord, RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.versions import INTENT_SUFFIX

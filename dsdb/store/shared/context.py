@@ -14,7 +14,7 @@ from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.caches.dead_spans import DeadSpans
-from dsdb.storage.columnar.caches.row_cache import RowCache
+from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.rows import CachedRows, DeltaRows, FoldedRows
 from dsdb.storage.columnar.scans.with_intents import SnapshotWithIntents
 from dsdb.storage.engine.batch import RecordedBatch
@@ -95,18 +95,7 @@ class StoreContext:
         self.chance = chance
         self.timestamps = timestamps
         self.liveness = liveness
-        self.column_cache = ColumnCache(config.column_cache_bytes)
-        self.dead_spans = DeadSpans(config.skipped_min)
-        """Spans in which all rows are deleted, which reads skip (rule 46)."""
-        self.freed_spans = FreedSpans()
-        self.blocks = Blocks(engine, self.column_cache)
-        """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
-        self.row_cache = RowCache(self.blocks, self.column_cache)
-        """The newest versions of the keys that were lately read (rule 60)."""
-        engine.observe_writes(self._note_write)
-        self.delta_rows = CachedRows(DeltaRows(engine, self.dead_spans), self.row_cache)
-        self.folded_rows = CachedRows(FoldedRows(self.blocks, self.dead_spans), self.row_cache)
-        """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
+        self._add_caches()
         self.deadlines, self.commit_latency = Deadlines(), CommitLatency()
         self.waits = WaitGraph()
         """Requests that wait for other transactions."""
@@ -147,6 +136,22 @@ class StoreContext:
         """Attempts whose commits this store runs and has proposed (rule 51)."""
         self.txn_pusher: TxnPusher = _NoTxnPusher()
         """Resolves intents of other transactions; set by the node."""
+
+    def _add_caches(self) -> None:
+        """Create the caches and the readers of rows, and let the engine report its writes."""
+        engine, config = self.engine, self.config
+        self.column_cache = ColumnCache(config.column_cache_bytes)
+        self.dead_spans = DeadSpans(config.skipped_min)
+        """Spans in which all rows are deleted, which reads skip (rule 46)."""
+        self.freed_spans = FreedSpans()
+        self.blocks = Blocks(engine, self.column_cache)
+        """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
+        self.row_cache = RowCache(self.blocks, self.column_cache)
+        """The newest versions of the keys that were lately read (rule 60)."""
+        engine.observe_writes(self._note_write)
+        self.delta_rows = CachedRows(DeltaRows(engine, self.dead_spans), self.row_cache)
+        self.folded_rows = CachedRows(FoldedRows(self.blocks, self.dead_spans), self.row_cache)
+        """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
 
     def _note_write(self, batch: RecordedBatch) -> None:
         """Tell the caches about a write.  Every change of a row, an intent or a block passes here."""

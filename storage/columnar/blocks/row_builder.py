@@ -113,7 +113,7 @@ class RowBuilder(msgspec.Struct, gc=False):
         heads = np.zeros((len(rows), shape.head_bytes), np.uint8)
         heads[:, :LAYOUT_ID_BYTES] = list(shape.layout_id.to_bytes(LAYOUT_ID_BYTES, "little"))
         tails: list[pa.Array] = []
-        pieces = {shift: _by_page(places, shift) for shift in set(self.columns[1::3])}
+        pieces = {shift: _by_page(places, shift) for shift in dict.fromkeys(self.columns[1::3])}
         for position, (start, stop) in enumerate(pairwise([*shape.offsets, shape.ends_offset])):
             slot, shift = self.columns[3 * position : 3 * position + 2]
             texts = []

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from dsdb.storage import mvcc
+from dsdb.storage.columnar import row_cache
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.caches import row_cache
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
-from dsdb.storage.columnar.caches.row_cache import RowCache
+from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.rows import CachedRows, FoldedRows
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.rocksdb import RocksEngine
