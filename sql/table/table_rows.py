@@ -110,7 +110,7 @@ class TableRows:
         found: T = self._memos[compute]
         return found
 
-    @property
+    @cached_property
     def hides_values(self) -> bool:
         """Whether keys hold bytes from which their values cannot be decoded."""
         return any(not key_form(column.type).has_value for column in self.key_columns())

@@ -281,6 +281,10 @@ class IndexEntries:
         return values
 
 
+def _primary_entries(table: TableDescriptor) -> IndexEntries:
+    return IndexEntries(table, table.primary)
+
+
 class TableWriter:
     """Writes rows of one table."""
 
@@ -288,7 +292,7 @@ class TableWriter:
         """secondary: of all indexes that are not ABSENT."""
         self.table = table
         self.rows = rows_of(table)
-        self.primary = IndexEntries(table, table.primary)
+        self.primary = self.rows.memo(_primary_entries)
         self.secondary = tuple(secondary)
         self.references = references
         unique = [index for index in (self.primary, *self.secondary) if index.is_unique]

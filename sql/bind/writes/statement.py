@@ -6,14 +6,10 @@ from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.queries.whole_query import WholeQuery, check_reads, whole_query
-from dsdb.sql.bind.writes.bound_write import Write, write_of
 from dsdb.sql.bind.writes.changes import bind_change, bind_merge
 from dsdb.sql.bind.writes.insert import bind_insert
 from dsdb.sql.bind.writes.target_table import TableBinder
-from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.ir.relational import Select, TableInput
-from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.writes import writes_in
 
@@ -35,14 +31,3 @@ def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBin
     bound = bind_query(state, statement.tree, Environment())
     check_reads(state, bound)
     return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
-
-
-def plain_change(query: WholeQuery) -> tuple[Write, list[Scalar]] | None:
-    """Return an UPDATE or DELETE with its scalars, if its source is a scan of its table; else None."""
-    tree, node = query.tree, query.modify
-    if node is None or not isinstance(tree, Select) or tree.ctes or query.computed or node.write.table.is_view:
-        return None
-    write, source = write_of(node), node.source
-    is_alone = len(query.sources) == 1 and len(source.columns) <= len(write.names) and not write.may_repeat_rows
-    is_scan = isinstance(source, Select) and not source.where and isinstance(source.first, TableInput)
-    return (write, list(node.values)) if write.command in (UPDATE, DELETE) and is_alone and is_scan else None

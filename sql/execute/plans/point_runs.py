@@ -18,7 +18,7 @@ from typing import TypeAlias
 import trio
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.writes.statement import plain_change
+from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators.matching_rows import lock_matching
 from dsdb.sql.execute.operators.row_loops import positions_of
@@ -29,8 +29,8 @@ from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.plan.access.spans import KeyAccess, key_access
-from dsdb.sql.plan.tree.scalars import is_immediate
+from dsdb.sql.plan.access.spans import KeyAccess
+from dsdb.sql.plan.tree.writes import access_by_keys
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.counts import ScanCounter, count_changes
 from dsdb.sql.session.context.execution import Execution
@@ -135,12 +135,9 @@ class PointRuns:
 
 
 def point_runs(query: WholeQuery) -> PointRuns | None:
-    """Compile a bound statement, if its runs can form batches.  A tree of operators would hold only for some values of the parameters."""
-    if (plain := plain_change(query)) is None:
+    """Compile a bound statement, if its runs can form batches."""
+    if query.modify is None or (write := write_of(query.modify)).triggers is not None or (access := access_by_keys(query)) is None:
         return None
-    (write, scalars), conditions = plain, query.sources[0].conditions()
-    if write.triggers is not None or not all(map(is_immediate, [*scalars, *conditions])):
-        return None
-    access, compiled = key_access(write.table, conditions, query.sources[0].positions), CompiledWrite(write, scalars, compile_operator)
+    compiled = CompiledWrite(write, query.modify.values, compile_operator)
     steps = compiled.steps(write.actions[0], compiled.columns)
-    return PointRuns(compiled, steps, access) if access.is_point and all(step.joins_runs for step in steps.steps) else None
+    return PointRuns(compiled, steps, access) if all(step.joins_runs for step in steps.steps) else None

@@ -75,8 +75,7 @@ class _Mutating(Writing, eq=False):
 def write_mutate(mutate: Mutate, pipeline: Pipeline, flow: Flow) -> None:
     """Write the call of a write, and the code that gives its rows if it has RETURNING."""
     rows = pipeline.source.assign(f"await {pipeline.bind(_Mutation(mutate, pipeline.compile).run, 'mutate')}(run)", "rows")
-    with pipeline.block(f"if {rows}"):
-        pipeline.give(Batch(rows, mutate.columns), flow, is_short=False)
+    pipeline.give(Batch(rows, mutate.columns), flow, is_short=not mutate.write.is_returning or mutate.source.estimate.is_single)
 
 
 def _leaves_rows_alone(mutate: Mutate) -> bool:

@@ -58,7 +58,7 @@ from dsdb.sql.plan.tree.results import distinct
 from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
 from dsdb.sql.plan.tree.scans import may_match_index, plan_scan
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
-from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
+from dsdb.sql.plan.tree.writes import access_by_keys, inserts_one_row, plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.statistics.table import TableStatistics
 
@@ -78,13 +78,23 @@ class Tree(NamedTuple):
 def plan_tree(query: WholeQuery, options: Options) -> Tree:
     """Rewrite and plan the query of a statement.  Raises FeatureNotSupportedError."""
     assumptions = Assumptions(options.values)
-    query = rewrite(query, assumptions, uses_indexes=options.uses_indexes)
+    # These writes leave no choice of a form, a path or an executor, so their first run skips the rewrites and the search.
+    is_settled = inserts_one_row(query) or access_by_keys(query) is not None
+    query = query if is_settled else rewrite(query, assumptions, uses_indexes=options.uses_indexes)
     planning = Planning([query.tree], query.sources, options._replace(values=None), assumptions, plan_query)
     planning.types.update({name: column.type for name, column in zip(query.tree.columns, query.columns)} | planning.types)
-    root = plan_query(query.tree, planning.scope(), Request(), query.columns)
+    root = _plan_settled(query, planning.scope()) if is_settled else plan_query(query.tree, planning.scope(), Request(), query.columns)
     root = with_snapshot(root, query) if planning.write_count or query.effects.routines else root
     planning.finish()
     return Tree(root, tuple(planning.statistics.values()), assumptions, query.names)
+
+
+def _plan_settled(query: WholeQuery, scope: Scope) -> Operator:
+    node, tree = query.modify, query.tree
+    assert node is not None, "a write"
+    assert isinstance(tree, Select), tree
+    source = _plan_values(node.source, scope) if isinstance(node.source, ValuesList) else plan_scan(query.sources[0], scope, Request())
+    return projected(plan_write(node, source, scope), tree.outputs, scope, keeps_source=tree.is_star)
 
 
 def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:

@@ -3,14 +3,15 @@
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.code.triggers import AFTER
-from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.ir.properties import with_reducing_nodes
-from dsdb.sql.ir.relational import Compound, Derived, Expansion, Modify, Relational, TableInput, ValuesList
+from dsdb.sql.ir.relational import Compound, Derived, Expansion, Modify, Relational, Select, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import find_relations, nodes_in, relations_in
 from dsdb.sql.ir.scalars import routine_of
+from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapshot
 from dsdb.sql.plan.tree.effects import locking_scan
-from dsdb.sql.plan.tree.scalars import plan_scalar, with_scalars
+from dsdb.sql.plan.tree.scalars import is_immediate, plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scope import Scope, rows_id_of
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
@@ -44,6 +45,33 @@ def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
         is_listed=isinstance(node.source, ValuesList),
         is_streamed=write.command == INSERT and _calls_volatile(node.source),
     )
+
+
+def _is_plain(query: WholeQuery) -> bool:
+    """Tell whether a statement is one write to a table, whose scalars need no plan."""
+    tree, node = query.tree, query.modify
+    if node is None or not isinstance(tree, Select) or tree.ctes or query.computed or node.write.table.is_view:
+        return False
+    return all(map(is_immediate, [*node.values, *tree.values]))
+
+
+def inserts_one_row(query: WholeQuery) -> bool:
+    """Tell whether a statement only inserts one row of values."""
+    source = query.modify and query.modify.source
+    return isinstance(source, ValuesList) and not source.columns and _is_plain(query)
+
+
+def access_by_keys(query: WholeQuery) -> KeyAccess | None:
+    """Return the access of a statement that only updates or deletes the rows at whole primary keys; None for other statements."""
+    if query.modify is None or len(query.sources) != 1 or write_of(query.modify).command not in (UPDATE, DELETE):
+        return None
+    source, [table] = query.modify.source, query.sources
+    is_scan = isinstance(source, Select) and isinstance(source.first, TableInput) and not (source.where or source.joins)
+    if not (is_scan and source.columns == tuple(table.positions) and table.tree is None and _is_plain(query)):
+        return None
+    conditions = table.conditions()
+    access = key_access(table.table, conditions, table.positions) if all(map(is_immediate, conditions)) else None
+    return access if access is not None and access.is_point else None
 
 
 def _has_inner_query(node: Relational) -> bool:
