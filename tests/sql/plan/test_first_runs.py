@@ -20,7 +20,7 @@ JOIN = "SELECT c.name, o.total, l.item FROM customer c JOIN orders o ON o.custom
 BUDGETS = {
     "SELECT name FROM customer WHERE id = 7": 1_060,
     "SELECT id, total FROM orders WHERE customer_id = 7": 1_280,
-    "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 1_710,
+    "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 1_320,
     f"{JOIN} WHERE o.id = 7": 3_150,
     f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 3_920,
 }
