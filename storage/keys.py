@@ -14,6 +14,7 @@ Invariants:
 - Ids of databases, tables and indexes are never reused.
 """
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from dsdb.storage.errors import KeyFormatError
@@ -79,6 +80,18 @@ def point_span(key: bytes) -> Span:
 def prefix_span(prefix: bytes) -> Span:
     """Return the span of all keys that start with `prefix`."""
     return Span(prefix, prefix_end(prefix))
+
+
+def joined_spans(spans: Iterable[Span]) -> list[Span]:
+    """Join overlapping and adjacent spans; the result ascends."""
+    found: list[Span] = []
+    for span in sorted(spans):
+        if found and span.start <= found[-1].end:
+            if span.end > found[-1].end:
+                found[-1] = Span(found[-1].start, span.end)
+        else:
+            found.append(span)
+    return found
 
 
 def encode_id(number: int) -> bytes:

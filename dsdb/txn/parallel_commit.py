@@ -40,14 +40,14 @@ from dsdb.kv.requests import BumpReply, Reply
 from dsdb.ranges import FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import AmbiguousCommitError, KeyExistsError, PortError, TransactionRetryError
-from dsdb.storage.keys import point_span
+from dsdb.storage.keys import joined_spans, point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, lost_error, port_error, unknown_outcome
 from dsdb.txn.range_reads import RangeReads
-from dsdb.txn.read_spans import merge, spans_of_keys
+from dsdb.txn.read_spans import spans_of_keys
 from dsdb.txn.sender import Groups, Sender
 
 STAGES_MAX = 8
@@ -198,7 +198,7 @@ class ParallelCommit:
         for key in keys:
             if values[key] is not None:
                 raise KeyExistsError(key)
-        self._plan = msgspec.structs.replace(self._plan, reads=tuple(merge([*self._plan.reads, *map(point_span, keys)])))
+        self._plan = msgspec.structs.replace(self._plan, reads=tuple(joined_spans([*self._plan.reads, *map(point_span, keys)])))
         self._unchecked.difference_update(keys)
 
     async def _first_c(self) -> Timestamp:

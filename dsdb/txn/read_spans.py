@@ -12,7 +12,7 @@ from collections.abc import Container, Iterable, Sequence
 
 import msgspec
 
-from dsdb.storage.keys import Span, key_after, point_span
+from dsdb.storage.keys import Span, joined_spans, key_after, point_span
 
 SPANS_MAX = 10_000
 """About 2 MB at a gateway, and 10 refreshes of 1,000 spans.  Joining twice as many takes some 20 ms."""
@@ -81,7 +81,7 @@ class ReadSpans(msgspec.Struct, eq=False):
         return tuple(self._spans)
 
     def _merge(self) -> None:
-        spans, self._keys = merge([*self._spans, *map(point_span, self._keys)]), []
+        spans, self._keys = joined_spans([*self._spans, *map(point_span, self._keys)]), []
         if len(spans) > SPANS_MAX:
             # Not in pairs: a span from one table to another would cover rows that always change, such as the leases of nodes.
             spans = list(condense(spans, SPANS_MAX // 2))
@@ -102,21 +102,9 @@ class UnrecordedReadSpans:
         self._recorded.add_present(sorted(self.spans.present))
 
 
-def merge(spans: Iterable[Span]) -> list[Span]:
-    """Join overlapping and adjacent spans; the result ascends."""
-    found: list[Span] = []
-    for span in sorted(spans):
-        if found and span.start <= found[-1].end:
-            if span.end > found[-1].end:
-                found[-1] = Span(found[-1].start, span.end)
-        else:
-            found.append(span)
-    return found
-
-
 def condense(spans: Iterable[Span], count_max: int) -> tuple[Span, ...]:
     """Return at most `count_max` disjoint, ascending spans that cover all of these.  The smallest gaps are filled."""
-    found = merge(spans)
+    found = joined_spans(spans)
     if len(found) > count_max:
         gaps = [_distance(found[at - 1].end, found[at].start) for at in range(1, len(found))]
         kept = sorted(sorted(range(1, len(found)), key=lambda at: gaps[at - 1], reverse=True)[: count_max - 1])

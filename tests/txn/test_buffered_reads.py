@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 import dsdb
 from dsdb.sql.errors import ProgramLimitError
-from dsdb.storage.keys import Span, key_after
+from dsdb.storage.keys import Span, joined_spans, key_after
 from dsdb.txn.buffer import BUFFER_BYTES_MAX, WriteBuffer
-from dsdb.txn.read_spans import SPANS_MAX, ReadSpans, merge, spans_outside
+from dsdb.txn.read_spans import SPANS_MAX, ReadSpans, spans_outside
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.txn.fake_ranges import FakeCluster, Gateway, Link
 
@@ -70,7 +70,7 @@ def test_spans_are_merged_and_cut_without_loss(spans: list[tuple[int, int]], who
         return {number for span in some for number in range(10) if span.contains(b"%d" % number)}
 
     given_spans = [Span(b"%d" % low, b"%d" % high) for low, high in spans if low < high]
-    merged = merge(given_spans)
+    merged = joined_spans(given_spans)
     assert covered(merged) == covered(given_spans)
     assert all(left.end < right.start for left, right in pairwise(merged))
     home = Span(b"%d" % min(whole), b"%d" % max(whole))
@@ -85,7 +85,7 @@ def test_too_many_reads_of_one_table_are_not_joined_with_those_of_another() -> N
     first, *between, last = reads.merged()
     assert (first, last) == (Span(b"\x03catalog", key_after(b"\x03catalog")), Span(b"\x11other", key_after(b"\x11other")))
     assert len(between) < SPANS_MAX
-    assert merge([*between, *[Span(key, key_after(key)) for key in many]]) == between
+    assert joined_spans([*between, *[Span(key, key_after(key)) for key in many]]) == between
 
 
 def test_what_was_replaced_counts_until_it_is_rolled_back() -> None:

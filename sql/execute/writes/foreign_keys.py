@@ -47,7 +47,7 @@ from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.locks.lock_rows import Lock, table_lock
 from dsdb.sql.ports.stages import LeafStage
-from dsdb.sql.ports.transactions import DeadlineExceededError, LockStrength, SpanScan, StatementRetryError, Transaction
+from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, LockStrength, SpanScan, StatementRetryError, Transaction
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
@@ -61,7 +61,7 @@ from dsdb.sql.table.violations import missing_parent, referenced_row
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
-from dsdb.storage.keys import Span, key_after
+from dsdb.storage.keys import Span, joined_spans, key_after
 
 SPANS_SCANNED_MAX = 128
 """Up to this many spans are read by the transaction itself.  More, and those with many rows, are read by a stage."""
@@ -395,23 +395,25 @@ async def _referencing(
     if not execution.is_weak:
         return await _search(reference, keys, execution, rows_max, is_locking=strength > LockStrength.KEY_SHARE)
     txn, key_of, locked = execution.txn, rows_of(reference.child).key, set[bytes]()
-    mark = txn.savepoint()
+    # Under READ COMMITTED, the lock on a row that is newer than the statement's timestamp moves that timestamp.
+    sees_changes, mark = txn.isolation is Isolation.READ_COMMITTED and strength is not LockStrength.KEY_SHARE, txn.savepoint()
     try:
         for _ in range(SEARCHES_MAX):
+            read_ts = txn.read_ts
             with txn.checked():
                 rows = await _search(reference, keys, execution, rows_max, is_locking=False)
             new = sorted(set(map(key_of, rows)) - locked)
             if not new or (len(rows) > LOCKED_ROWS_MAX and strength is LockStrength.KEY_SHARE):
                 return rows
-            # The holders of their locks may change these rows, so the commit must not check this search.
-            txn.rollback_to(mark)
             if len(new) > KEYS_READ_MAX and strength is not LockStrength.KEY_SHARE:
                 await execution.lock_many(in_parts(new), strength)
             else:
                 for begin in range(0, len(new), KEYS_READ_MAX):
                     await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
-            if strength is LockStrength.KEY_SHARE:
-                txn.rollback_to(mark)
+            if sees_changes and read_ts is not None and txn.read_ts == read_ts:
+                return rows
+            # The holders of their locks may have changed these rows, so the commit must not check this search.
+            txn.rollback_to(mark)
             locked.update(new)
     finally:
         txn.release(mark)
@@ -426,7 +428,7 @@ async def _search(
     if index is None:
         row_keys = await _scan_table(reference, keys, execution)
     else:
-        spans = sorted({span for values in keys.values() if (span := reference.span(values)) is not None})
+        spans = joined_spans(filter(None, map(reference.span, keys.values())))
         row_keys, stored = await _scan_index(table, index, spans, execution, rows_max if reference.is_exact else None)
     ScanCounter(reference.child, () if index is None else [index.table.primary]).note(execution, 1, len(row_keys))
     if is_locking and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:

@@ -18,7 +18,7 @@ from __future__ import annotations  # each plan makes closures, which would eval
 
 import itertools
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from functools import cached_property
 from operator import attrgetter
@@ -39,7 +39,7 @@ from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import Bound
 from dsdb.storage.errors import ValueRangeError
-from dsdb.storage.keys import Span, point_span
+from dsdb.storage.keys import Span, joined_spans, point_span
 from dsdb.storage.python_source import Source, tuple_of
 
 SPANS_MAX = 4_096
@@ -167,12 +167,12 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         if not (self.equal or self.is_bounded or self.branches):
             return (rows_of(self.table).span,)
         spans = sorted({span for _, span in self._pieces(parameters, 0)})
-        return tuple(_joined(spans) if self.branches else spans)
+        return tuple(joined_spans(spans) if self.branches else spans)
 
     def sorted_spans(self, parameters: Sequence[Datum], merged: int) -> list[tuple[int, Span]]:
         """Return the spans, each with the offset in its keys of the columns after the first `merged` ones.  Raises as `spans` does."""
         pieces = itertools.groupby(sorted(set(self._pieces(parameters, merged))), lambda piece: piece[0])
-        return [(len(head), span) for head, own in pieces for span in _joined([span for _, span in own])]
+        return [(len(head), span) for head, own in pieces for span in joined_spans([span for _, span in own])]
 
     def _pieces(self, parameters: Sequence[Datum], merged: int) -> Iterator[tuple[bytes, Span]]:
         """Yield spans that may overlap, each with the bytes of its keys up to the end of the first `merged` columns."""
@@ -251,17 +251,6 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 def is_one_value(values: Sequence[Value]) -> bool:
     """Tell whether a pinned column has the same value in all rows."""
     return len(values) == 1 and not isinstance(values[0], Items)
-
-
-def _joined(spans: Iterable[Span]) -> list[Span]:
-    """Join ascending spans that overlap or touch."""
-    found: list[Span] = []
-    for span in spans:
-        if found and span.start <= found[-1].end:
-            found[-1] = Span(found[-1].start, max(found[-1].end, span.end))
-        else:
-            found.append(span)
-    return found
 
 
 def _boundable(value: Datum, column_type: SqlType) -> Any:
