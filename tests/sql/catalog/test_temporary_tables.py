@@ -43,3 +43,11 @@ def test_a_temporary_table_follows_a_type_that_another_session_alters() -> None:
         other.execute("ALTER TYPE mood ADD VALUE 'sad' BEFORE 'quiet'")
         mine.execute("INSERT INTO t VALUES ('sad')")
         assert mine.execute("SELECT m FROM t ORDER BY m").fetchall() == [("sad",), ("quiet",)]
+
+
+def test_a_commit_that_a_temporary_sequence_fails_ends_its_transaction() -> None:
+    with dsdb.connect(autocommit=True) as mine:
+        mine.execute("CREATE TEMP SEQUENCE s; BEGIN; CREATE TABLE t (id INT DEFAULT nextval('s'))")
+        with pytest.raises(dsdb.NotSupportedError, match="uses a temporary sequence"):
+            mine.execute("COMMIT")
+        assert mine.execute("SHOW TABLES").fetchall() == []
