@@ -49,7 +49,7 @@ async def _descriptors(store: LargeObjectStore) -> Mapping[int, OpenObject]:
 
 def _keep(store: LargeObjectStore, descriptors: Mapping[int, OpenObject]) -> None:
     execution, store.frame.nesting.open_objects = store.frame.execution, descriptors
-    if execution.session.transaction is not None and not execution.is_replay:
+    if execution.session.transaction is not None and not execution.attempt.is_replay:
         execution.session.transaction.open_objects = descriptors
 
 

@@ -41,7 +41,7 @@ async def run_attempt(
     catalog, session, services, attempt = execution.catalog, execution.session, execution.services, execution.attempt
     session.reads_past = statement.as_of is not None or (session.transaction is not None and session.transaction.is_historical)
     session.now, execution.text, attempt.statement, cached = now, statement.text, statement, None
-    if not (is_replay := attempt.calls is not None and attempt.calls.is_replay):
+    if not (is_replay := attempt.is_replay):
         session.statement_began = services.now() if execution.is_in_block else now
     try:
         epoch = session.epoch if session.epoch.catalog is catalog else begin_epoch(session, statement, catalog, services)
@@ -123,7 +123,7 @@ async def _fail(error: SqlError, execution: Execution, statement: ParsedStatemen
     error.notices = [notice for notice in execution.attempt.notices if execution.session.shows(notice.severity)]
     audit = execution.services.audit
     # A change in one commit that fails runs again with locks.
-    if audit is not None and audit.is_on and not execution.is_replay and execution.exclusion is None:
+    if audit is not None and audit.is_on and not execution.attempt.is_replay and execution.exclusion is None:
         note_failure(audit, execution, statement, error)
 
 

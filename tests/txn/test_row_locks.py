@@ -282,7 +282,7 @@ def test_a_statement_of_its_own_locks_for_its_own_time(directory: Path) -> None:
 def test_a_session_says_how_long_a_statement_waits() -> None:
     session = SessionState()
     session.change_setting("lock_timeout", "2s")
-    assert session.lock_timeout_ms == 2000
+    assert session.settings.lock_timeout_s == 2
 
 
 def test_a_commit_that_fails_before_it_begins_releases_its_rows(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -183,7 +183,7 @@ async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
 
 def deadline_of(execution: Execution) -> float:
     """Return when a statement that begins to wait now gives up."""
-    return trio.current_time() + (execution.session.lock_timeout_ms / 1000 or WAIT_S)
+    return trio.current_time() + (execution.session.settings.lock_timeout_s or WAIT_S)
 
 
 async def wait_for_change(table: TableDescriptor, execution: Execution, give_up_at: float) -> None:

@@ -167,7 +167,7 @@ class QueryPlan:
 
     def run(self, execution: Execution) -> Coroutine[Any, Any, Result]:
         """Run it as a statement."""
-        if execution.session.portal_rows_max and self.has_effects and execution.outermost is None and not execution.is_replay:
+        if execution.session.portal_rows_max and self.has_effects and execution.outermost is None and not execution.attempt.is_replay:
             return self.first_part(execution, execution.session.portal_rows_max)
         return (self.result if self._needs_values else self._result)(execution, is_statement=True)
 

@@ -165,7 +165,7 @@ async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: Lock
 
 def _is_locking(execution: Execution, rows: int) -> bool:
     """Tell whether a write locks its rows.  Many locks cost as much as the write, and only a weak transaction block cannot try first."""
-    if execution.attempt.is_retry or execution.is_replay or (execution.is_weak and execution.is_in_block):
+    if execution.attempt.is_retry or execution.attempt.is_replay or (execution.is_weak and execution.is_in_block):
         return True
     return rows <= (bulk_limits.ROWS_ONE_BY_ONE_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX)
 

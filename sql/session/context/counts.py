@@ -71,7 +71,7 @@ def count_changes(
     execution.attempt.written.add(table.table_id)
     for outer in () if execution.caller is None else execution.caller.outwards():
         outer.written_by_nested |= {table.table_id}
-    if execution.is_replay or table.is_view:
+    if execution.attempt.is_replay or table.is_view:
         return
     execution.services.statistics.note_changes(table.table_id, rows)
     if rows and table.schema_id != execution.catalog.temporary_schema_id:

@@ -155,11 +155,6 @@ class Execution(msgspec.Struct, eq=False):
         """The rights of the current user."""
         return Access(self.catalog, self.session.current_user)
 
-    @property
-    def is_replay(self) -> bool:
-        """Whether the client has had the result of this statement from an earlier attempt."""
-        return (calls := self.attempt.calls) is not None and calls.is_replay
-
     def once(self, call: Call, make: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Make a call with an effect, unless an earlier run of the statement has.  Raises OtherCallsError."""
         return make() if (calls := self.attempt.calls) is None else calls.once(call, make)
@@ -205,8 +200,8 @@ class Execution(msgspec.Struct, eq=False):
 
     def begin_locking(self, wait: RowWait) -> tuple[RowWait, float | None]:
         """Note that the statement locks keys.  Return how it waits for them, and how long at most."""
-        self.has_locked, timeout_s = True, self.session.lock_timeout_ms / 1000 or None
-        if self.is_replay:
+        self.has_locked, timeout_s = True, self.session.settings.lock_timeout_s
+        if self.attempt.is_replay:
             timeout_s = min(timeout_s or REPLAY_WAIT_S, REPLAY_WAIT_S)
         if wait is RowWait.IF_PRESENT and (timeout_s or not self.attempt.may_wait):
             return RowWait.NOWAIT, timeout_s  # a second wait would have the whole time limit again
@@ -214,7 +209,7 @@ class Execution(msgspec.Struct, eq=False):
 
     async def flush(self) -> None:
         """Store the buffered writes as intents, which may wait for other transactions."""
-        await self.wait_without_catalog(self.txn.flush(self.session.lock_timeout_ms / 1000 or None))
+        await self.wait_without_catalog(self.txn.flush(self.session.settings.lock_timeout_s))
 
     async def wait_without_catalog(self, waiting: Awaitable[T]) -> T:
         """Release the catalogue while waiting for other transactions, because one of them may be changing it.
@@ -251,7 +246,7 @@ class Execution(msgspec.Struct, eq=False):
     def needs_no_lock(self, keys: Sequence[bytes], *, deletes: bool) -> bool:
         """Tell whether a write can take rows from the transaction's cache."""
         if not self.is_weak:
-            return self.txn.has_read(keys) and not self.is_replay
+            return self.txn.has_read(keys) and not self.attempt.is_replay
         ahead, strength = self.locked_ahead
         return strength >= self.write_strength(deletes=deletes) and ahead.issuperset(keys)
 

@@ -23,7 +23,7 @@ class LockTimer:
     """Applies lock_timeout to the waits for one lock.  It runs only while another session is in the way, not while dsdb stores the lock."""
 
     def __init__(self, session: SessionState) -> None:
-        self._left_s = session.lock_timeout_ms / 1000 or math.inf
+        self._left_s = session.settings.lock_timeout_s or math.inf
 
     @contextmanager
     def running(self) -> Iterator[None]:

@@ -110,6 +110,11 @@ class Settings(dict[str, str]):
         return int(self["statement_timeout"])
 
     @cached_property
+    def lock_timeout_s(self) -> float | None:
+        """Time limit of a wait for a lock."""
+        return int(self["lock_timeout"]) / 1000 or None
+
+    @cached_property
     def idle_in_transaction_timeout_ms(self) -> int:
         """Time limit between two statements of a transaction, 0 for none.  The session enforces it."""
         return int(self["idle_in_transaction_session_timeout"])

@@ -138,6 +138,8 @@ class Attempt(Pace, eq=False):
     """Whether it waits for rows that others have locked, or fails."""
     own_sequences: OwnSequences | None = None
     """Those of its transaction block."""
+    is_replay: bool = False
+    """Whether the client has had the result of this statement from an earlier attempt."""
     step: JournalStatement | None = None
     """Its entry for the transaction's journal; None outside a block, and in a replay."""
     statement: ParsedStatement | None = None

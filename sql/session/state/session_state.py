@@ -227,11 +227,6 @@ class SessionState:
         """Status of the session's transaction."""
         return TransactionStatus.NONE if self.transaction is None else self.transaction.status
 
-    @property
-    def lock_timeout_ms(self) -> int:
-        """Time limit of a wait for a lock, 0 for none."""
-        return int(self.settings["lock_timeout"])
-
     def defers(self, constraint: Constraint) -> bool:
         """Tell whether a constraint waits until COMMIT, and not only until the end of its statement."""
         modes = {} if self.transaction is None else self.transaction.constraint_modes

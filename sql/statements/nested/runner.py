@@ -216,7 +216,7 @@ class NestedStatements:
         except SqlError as error:
             error.position = None
             finish_error(error, root.catalog, caller.access)
-            if root.services.audit is not None and root.services.audit.is_on and not root.is_replay and error.context is None:
+            if root.services.audit is not None and root.services.audit.is_on and not root.attempt.is_replay and error.context is None:
                 note_failure(root.services.audit, caller, statement, error)
             raise
         finally:
@@ -381,7 +381,7 @@ async def _run_once(
         _check_unused(caller, before, execution.catalog, statement)
         caller.use_draft(execution.draft, execution.catalog)
         session.caller.reader = StatementReader(caller)
-    if root.services.audit is not None and root.services.audit.is_on and not root.is_replay:
+    if root.services.audit is not None and root.services.audit.is_on and not root.attempt.is_replay:
         note_statement(root.services.audit, execution, statement, cached.tables)
     for notice in result.notices:
         frame.notice(notice)

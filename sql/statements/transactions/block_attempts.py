@@ -150,7 +150,7 @@ class BlockAttempts:
         """
         draft, calls = transaction.draft, transaction.calls
         attempt = Attempt(catalog, catalog, calls, may_wait=transaction.may_wait, own_sequences=transaction.own_sequences, step=step)
-        shown = catalog if draft is None else draft.catalog
+        attempt.is_replay, shown = calls.is_replay, catalog if draft is None else draft.catalog
         execution = Execution(self._services, session, attempt, shown, transaction.txn, True, transaction.is_alone, is_held, draft)
         # With a draft, this is the check of deferred constraints after the job's statement.
         if transaction.job is not None and draft is None:

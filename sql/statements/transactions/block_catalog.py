@@ -99,7 +99,9 @@ def note_use(execution: Execution, result: Result | None = None, *, is_held: boo
             transaction.used |= shared_tables(execution.used_tables, execution.catalog)
     elif not is_query or nesting is not None:
         # The commit checks no plain read.
-        transaction.used |= shared_tables(execution.session.locks.locked_tables() | attempt.written, execution.catalog)
+        locked = execution.session.locks.locked_tables() | attempt.written
+        if not locked <= transaction.used:
+            transaction.used |= shared_tables(locked, execution.catalog)
     if nesting is not None:
         transaction.has_written |= nesting.is_writing
         has_newer_reads |= nesting.has_left_catalog and (execution.has_locked or nesting.has_newer_reads)

@@ -489,7 +489,7 @@ class SessionTransactions:
             finally:
                 catalogs.release(catalog)
             if fenced is None:
-                await transaction.txn.lock_writes(session.lock_timeout_ms / 1000 or None)
+                await transaction.txn.lock_writes(session.settings.lock_timeout_s)
                 await transaction.txn.confirm_locks()
 
 

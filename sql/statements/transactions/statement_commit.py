@@ -47,7 +47,7 @@ async def _commit_writes(execution: Execution) -> None:
             break
         except WriteBlockedError:
             execution.has_locked = True
-        await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
+        await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.settings.lock_timeout_s))
     session, execution.has_locked = execution.session, False
     execution.services.commits.add(
         (ts, session.login_user, session.pid, dict.fromkeys(execution.attempt.written, shortened(execution.text)))
