@@ -177,11 +177,11 @@ class QueryPlan:
             await self.fetch_values(execution)
         return await self._result(execution, is_statement=is_statement)
 
-    async def _result(self, execution: Execution, *, is_statement: bool) -> Result:
+    async def _result(self, execution: Execution, tree: CompiledTree | None = None, *, is_statement: bool) -> Result:
         if self._is_of_catalog and is_statement and is_statement_heavy() and are_short(execution.parameters, execution.text):
             # Tools list thousands of oids.  A thread for each lookup would cost far more than the lookup.
             mark_statement(False)
-        tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
+        tree, run = tree or self._known_tree(execution) or await self.tree(execution), begin_run(execution)
         if self._makes_long_values:
             run.meter.is_heavy = True
         if is_statement and (effects := self.query.effects).routines and not (effects.locks or effects.writes):
@@ -220,7 +220,7 @@ class QueryPlan:
                 return await self._limited[count]._result(execution, is_statement=True)
             if self.has_effects:
                 return self._of_rows(await collect(tree.whole, begin_run(execution), count))
-        return await self._result(execution, is_statement=True)
+        return await self._result(execution, tree, is_statement=True)
 
     async def first_part(self, execution: Execution, count: int) -> Result:
         """Run it for a reader that takes `count` rows first.  The result has all rows, or the first ones and the `rest`."""

@@ -104,8 +104,10 @@ class Trigger:
             replaced = BoundTrigger(trigger, self.command, call_of_trigger(trigger, execution.catalog), None)
             await Trigger(replaced, self._table, ()).fire(old, new, execution)
             return
-        names = [(name, is_new) for name, is_new in ((trigger.old_table, False), (trigger.new_table, True)) if name is not None]
-        given = [await self._table.transition_table(self.command, name, execution, is_new=is_new) for name, is_new in names]
+        given = []
+        for name, is_new in ((trigger.old_table, False), (trigger.new_table, True)):
+            if name is not None:
+                given.append(await self._table.transition_table(self.command, name, execution, is_new=is_new))
         await self.fire(old, new, execution, inputs=inputs_of(tuple(given), None) if given else NO_INPUTS)
 
 

@@ -5,6 +5,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -32,6 +33,9 @@ from dsdb.storage.datum import Datum
 
 VARIANTS_MAX = 8
 """Compiled forms of one body that are kept, for sessions whose search paths or temporary tables give its declarations other types."""
+SHORT_CHARS_MAX = 8_000
+"""The last few bodies of at most this length stay parsed, because DO and CREATE check a body just before its first call."""
+_parse_short = lru_cache(maxsize=16)(parse_program)
 
 _TRIGGER_VARIABLES: dict[str, tuple[SqlType, Callable[[TriggerEvent], Any]]] = {
     "tg_name": (NAME, lambda event: event.name),
@@ -62,7 +66,7 @@ class _Compiled(NamedTuple):
 def _compile(call: RoutineCall, binder: StatementBinder, *, is_validating: bool = False) -> _Compiled:
     routine, unit = call.routine, None
     try:
-        program = parse_program(routine.body)
+        program = (_parse_short if len(routine.body) <= SHORT_CHARS_MAX else parse_program)(routine.body)
         unit = Unit(call, program.variable_conflict or binder.session.settings["plpgsql.variable_conflict"], program.print_strict_params)
         unit.binder, unit.is_validating = binder, is_validating
         scope, found = Scope(unit, Level(routine.name)), unit.variable("found", BOOL)

@@ -158,8 +158,8 @@ def test_calls_in_lockstep_that_poll_see_a_later_commit_and_can_be_cancelled(mon
 
 
 def test_a_body_is_compiled_again_only_if_its_types_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    parsed, parse = list[str](), body.parse_program
-    monkeypatch.setattr(body, "parse_program", lambda text: parsed.append(text) or parse(text))
+    parsed, parse = list[str](), body._parse_short
+    monkeypatch.setattr(body, "_parse_short", lambda text: parsed.append(text) or parse(text))
 
     async def scenario(run: Run, other: Run) -> None:
         await run("CREATE TABLE t (a int)")
