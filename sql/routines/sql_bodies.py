@@ -4,6 +4,7 @@ Not here: the bodies that are inlined, and never run by themselves (`dsdb.sql.bi
 """
 
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 import msgspec
@@ -25,6 +26,8 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType, row_of
+
+_FIRST = itemgetter(0)
 
 
 class _Step(NamedTuple):
@@ -67,8 +70,8 @@ class SqlBody:
             error.position = None
             error.add_context(f"{_context(call.routine)} during startup")
             raise
-        self._form: tuple[list[SqlType] | None, ResultForm] = (None, ResultForm((), is_row=False))
-        """The types of the last result's columns, and what became of them."""
+        self._form: tuple[object, tuple[SqlType, ...], ResultForm] = (None, (), ResultForm((), is_row=False))
+        """The columns of the last result, their types, and what became of them."""
 
     async def run(self, frame: Frame, arguments: Sequence[Any]) -> Any:
         """See `Body.run`."""
@@ -98,21 +101,20 @@ class SqlBody:
 
     async def _values(self, frame: Frame, result: Result, wanted: int) -> Sequence[Any]:
         """Convert the first rows of the last statement to values of the routine's result."""
-        types = None if result.rows is None else [column.type for column in result.columns]
-        known, form = self._form
-        if types is None or types != known:
-            form = result_form(self._call, types)
-            self._form = (types, form)
-        assert types is not None, "as `result_form` checks"
+        columns, types, form = self._form
+        if result.rows is None or result.columns != columns:
+            types = tuple([column.type for column in result.columns])
+            form = result_form(self._call, None if result.rows is None else types)
+            self._form = (result.columns, types, form)
         rows: Sequence[Row] = (result.rows or ())[:wanted]
         if self._call.result == RECORD:
             # Only the statement tells the type of these rows, so each value takes it along.
             own = row_of([column.name for column in result.columns], types) if form.is_row else types[0]
             describe = cast_function(own, RECORD) or (lambda row: row)
             return [None if value is None else describe(value) for value in (rows if form.is_row else [row[0] for row in rows])]
-        if tuple(types) != form.types:
+        if types != form.types:
             rows = await _converted(frame, rows, types, form.types)
-        return rows if form.is_row else [row[0] for row in rows]
+        return rows if form.is_row else [*map(_FIRST, rows)]
 
 
 async def _converted(frame: Frame, rows: Sequence[Row], sources: Sequence[SqlType], targets: Sequence[SqlType]) -> Sequence[Row]:

@@ -18,7 +18,7 @@ from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step, fill_once
-from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
+from dsdb.sql.execute.operators.long_values import ITEM_BYTES, evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.reductions import Reducer
 from dsdb.sql.execute.operators.row_loops import positions_of
@@ -31,7 +31,7 @@ from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Or, Scalar, column, comparator_of
 from dsdb.sql.plan.operators import PlannedQuery, Subplan, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
-from dsdb.sql.resources.worker_thread import is_statement_heavy
+from dsdb.sql.resources.worker_thread import BYTES_MAX, is_statement_heavy
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source, tuple_of
 
@@ -157,7 +157,7 @@ class AwaitingWriter(ScalarWriter):
         if node.vector_function is not None:
             return f"(await {bind(call_in_step, 'call')}({bind(node.vector_function, 'function')}, {run}, [{values}]))[0]"
         if node.routine is not None:
-            return f"await {bind(_routine_result, 'call')}({bind(node, 'routine')}, {values}, {run})"
+            return f"await {bind(await_routine, 'call')}({bind(node, 'routine')}, {values}, {run})"
         if (reducer := reducer_of(node, self._compile)) is not None:
             return f"await {bind(reducer.of_array, 'reduce')}({values}, {run})"
         call = f"await {run}.execution.services.effects[{bind(node.name, 'name')}]({run}.execution, *{values})"
@@ -166,13 +166,6 @@ class AwaitingWriter(ScalarWriter):
 
 async def _in_thread(evaluate: Evaluator, row: Row, run: Run) -> Any:
     return (await evaluate_long(lambda _, values: [(evaluate(row, values),)], (row,), run))[0][0]
-
-
-async def _routine_result(call: Call, arguments: Sequence[Any], run: Run) -> Any:
-    result = await await_routine(call, arguments, run)
-    if isinstance(result, str | bytes | tuple):
-        note_long_values([(result,)], run)
-    return result
 
 
 def reducer_of(node: Call, compile_: Compile) -> Reducer | None:
@@ -187,7 +180,10 @@ async def await_routine(call: Call, arguments: Sequence[Any], run: Run) -> Any:
         await run.pause()
     execution = run.present() if call.is_in_policy and run.execution.session.reads_past else run.execution
     assert call.routine is not None, "the caller has checked it"
-    return await execution.services.call_routine(execution, call.routine, arguments)
+    result = await execution.services.call_routine(execution, call.routine, arguments)
+    if isinstance(result, (str, bytes, tuple)) and len(result) * ITEM_BYTES > BYTES_MAX:
+        note_long_values([(result,)], run)
+    return result
 
 
 def _compile_subplan(subplan: Subplan, compile_: Compile) -> Awaited:
