@@ -1,10 +1,10 @@
 """Turns the statements of a body into Python functions.
 
     FOR i IN 1..n LOOP       for v[2] in turns:
-        s := s + i;              if seen == nesting.steps or …:                            is its plan still valid?
+        s := s + i;              if seen == nesting.steps or …:                     is its plan still valid?
     END LOOP                         … x = a + b
                                  else:
-                                     x = await code.evaluate(run, expression, INT)         plans it if need be
+                                     x = await code.evaluate(run, expression, INT)  plans it if need be
                                  v[1] = x
 
 A body is cut into *pieces*: one for each loop, handler and labelled block, and for each part of a long list.  A piece becomes a function
@@ -68,7 +68,7 @@ class _Code(msgspec.Struct, eq=False):
 
     function: Callable[..., Awaitable[Jump | None]]
     nodes: int
-    """Inlined operations in one turn, weighted by their time."""
+    """Inlined operations.  A turn counts them all as its work."""
     requests_max: int
     requests: int = 0
     types: Sequence[SqlType] = ()
@@ -196,7 +196,7 @@ class PieceWriter:
             if target.is_row or type_.is_row or (cast := frame.scalar(assignment_to(target), [Parameter(type_, None)]).scalar) is None:
                 return False
             nodes += own_nodes(cast)
-        self.nodes += len(nodes) if all(map(_is_quick, nodes)) else STEP_WORK * NODES_PER_WORK
+        self.nodes += len(nodes)
         slots = [each.variable.slot for each in expression.references]
         reads = [f"v[{slot}]" if at is None else f"(v[{slot}] and v[{slot}][{at}])" for slot, (_, at) in zip(slots, places)]
         flexible = sorted({each.variable.slot for each in expression.references if each.variable.is_flexible})
@@ -204,6 +204,8 @@ class PieceWriter:
         tests += [f"t[{slot}] == {source.bind(types[slot], 'type')}" for slot in flexible]
         tests += [f"len({read} or ()) <= {most}" for read, (given, _) in zip(reads, places) if (most := LENGTHS_MAX.get(given.kind))]
         with source.block(f"if {' and '.join(tests)}"):
+            if not all(map(_is_quick, nodes)):
+                source.line(f"pace.work += {STEP_WORK}")
             if any(map(_takes_statement_values, nodes)):
                 source.line("parameters = run.frame.statement_values()")
             term = self._scalar(scalar, reads)
