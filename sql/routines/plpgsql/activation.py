@@ -6,9 +6,10 @@ Invariants:
 """
 
 import sys
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from typing import Any
 
+from dsdb.sql.bind.context.session import SessionSettings
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.formats import in_formats, text_printer
 from dsdb.sql.resources.memory_budget import Holding
@@ -134,13 +135,13 @@ CompiledStatement = Callable[[Activation], Awaitable[object]]
 """Runs a statement that does not jump."""
 
 
-def has_extra_check(settings: Mapping[str, str], check: str) -> bool:
+def has_extra_check(settings: SessionSettings, check: str) -> bool:
     """Tell whether the settings ask for an additional check."""
     named = settings["plpgsql.extra_errors"] + settings["plpgsql.extra_warnings"]
     return check in named or "all" in named
 
 
-def extra_check(settings: Mapping[str, str], check: str, error: SqlError) -> Notice | None:
+def extra_check(settings: SessionSettings, check: str, error: SqlError) -> Notice | None:
     """Raise an error if plpgsql.extra_errors names its check.  Return it as a warning if plpgsql.extra_warnings does."""
     for setting in ("extra_errors", "extra_warnings"):
         if {check, "all"} & set(settings[f"plpgsql.{setting}"].replace(",", " ").split()):
