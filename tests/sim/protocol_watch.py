@@ -22,7 +22,10 @@ from dsdb.oracle import Issuer
 from dsdb.raft.messages import ReplicaId
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.row_cache import RowCache
+from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.errors import CorruptionError
+from dsdb.storage.versions import DELTA, user_key_of
 from dsdb.store.concurrency.latches import Latches
 from dsdb.store.evaluation.intents import RECORD_LATCHES
 from dsdb.store.leases.ticker import is_quiet
@@ -125,6 +128,7 @@ class Watch:
         hooks.wrap(Replica, "start_lease", self._start_lease)
         hooks.wrap(Store, "_halt", self._halt)
         hooks.wrap(Issuer, "_raise_mark", self._raise_mark)
+        hooks.wrap(RowCache, "note_write", self._note_write)
         hooks.wrap(Latches, "acquire", self._acquire)
         hooks.wrap(RaftLoop, "_apply_config", self._apply_config)
         hooks.wrap(MembershipChanges, "_run_change", self._run_change)
@@ -148,17 +152,30 @@ class Watch:
         self._heap.after(FORGOTTEN_S, self.look)
 
     def _check_row_caches(self) -> None:
-        """Compare some entries of each row cache with the engine, other ones each time (rule 60)."""
-        for host in () if self._events["rare: value was changed at rest"] else self._hosts:
-            if host.node is not None:
-                cache = host.node.store._context.row_cache
-                step = len(cache) // COMPARED_ROWS + 1
-                keys = sorted([*cache._recent, *cache._older])[int(self._heap.now) % step :: step]
-                with suppress(CorruptionError):
-                    for cached, (key, stored) in zip(cache.peek(keys), point_reads.newest(Blocks(host.engine), keys).items()):
-                        # Folding may have collected a tombstone.
-                        if cached != stored and (stored.ts or replace(cached, ts=0) != stored):
-                            raise Violation(f"the row cache of node {host.node_id} has {cached} at {key!r}, its engine {stored}")
+        """Check some entries of each row cache, other ones each time."""
+        for cache in [host.node.store._context.row_cache for host in self._hosts if host.node is not None]:
+            step = len(cache) // COMPARED_ROWS + 1
+            self._compare_rows(cache, sorted([*cache._recent, *cache._older])[int(self._heap.now) % step :: step])
+
+    def _note_write(self, original: Any) -> Any:
+        def note_write(cache: RowCache, batch: RecordedBatch) -> None:
+            original(cache, batch)
+            # An intent that stays cached keeps its readers busy, so the time of the next check might never come.
+            deleted = [user_key_of(key) for change, family, key, _ in batch.changes if change is Change.DELETE and family is DELTA][:1]
+            if any(cache.peek(deleted)):
+                self._compare_rows(cache, deleted)
+
+        return note_write
+
+    def _compare_rows(self, cache: RowCache, keys: list[bytes]) -> None:
+        """Compare the entries of some keys (ascending) with the engine (rule 60).  Raises Violation."""
+        if self._events["rare: value was changed at rest"]:
+            return
+        with suppress(CorruptionError):
+            for cached, (key, stored) in zip(cache.peek(keys), point_reads.newest(Blocks(cache._blocks.reader), keys).items()):
+                # Folding may have collected a tombstone.
+                if cached != stored and (stored.ts or replace(cached, ts=0) != stored):
+                    raise Violation(f"a row cache has {cached} at {key!r}, its engine {stored}")
 
     def _check_voters(self) -> None:
         stores = [host.node.store for host in self._hosts if host.node is not None]
