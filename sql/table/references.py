@@ -59,6 +59,8 @@ class Reference:
         self.foreign_key = foreign_key
         self.parent = parent
         self.tree = tree
+        self.actions: Any = None
+        """Cache of the compiled actions of the cascades that begin with it (`dsdb.sql.execute.writes.foreign_keys`)."""
         referenced = parent if tree is None else tree.table
         index = referenced.referenced_index(foreign_key.parent_columns)
         assert index is not None, f"foreign key {foreign_key.name} refers to a unique index"

@@ -7,9 +7,10 @@ So the common case costs one request, and a statement never waits for a row that
 matching during the wait stays locked.  A serializable transaction keeps all these locks, because it has read the rows or their absence.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import nullcontext, suppress
-from typing import TypeAlias, TypeVar
+from operator import itemgetter
+from typing import Any, TypeAlias, TypeVar
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, RowLockedError, RowWait
@@ -19,6 +20,7 @@ from dsdb.storage.datum import Datum
 T = TypeVar("T")
 Match: TypeAlias = Callable[[dict[bytes, bytes]], Awaitable[dict[bytes, T]]]
 """Takes stored rows by their keys, and returns something for each that satisfies the conditions, in the same order."""
+_value_of = itemgetter(1)
 
 
 async def lock_matching(
@@ -45,7 +47,7 @@ async def lock_matching(
         except (RowLockedError, ConcurrentUpdateError):
             await txn.unlock(keys, mark)
             return await _wait_for_matching(execution, keys, match, strength, wait)
-        matching = await match(present(keys, [value for _, value in locked]))
+        matching = await match(present(keys, map(_value_of, locked)))
         # Outside a block the transaction ends with the statement.
         if len(matching) < len(keys) and execution.is_in_block:
             await txn.unlock([key for key in keys if key not in matching], mark)
@@ -63,7 +65,7 @@ async def _wait_for_matching(
         stored = await txn.get(keys)
     wanted = list(await match(present(keys, stored)))
     # SKIP LOCKED gives no value for rows that others have locked.
-    return await match(present(wanted, [value for _, value in await execution.lock(wanted, wait, strength)])) if wanted else {}
+    return await match(present(wanted, map(_value_of, await execution.lock(wanted, wait, strength)))) if wanted else {}
 
 
 async def lock_ahead(
@@ -92,6 +94,7 @@ async def _as_stored(stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
     return stored
 
 
-def present(keys: Sequence[bytes], values: Sequence[bytes | None]) -> dict[bytes, bytes]:
+def present(keys: Sequence[bytes], values: Iterable[bytes | None]) -> dict[bytes, bytes]:
     """Return the values that exist, by their keys."""
-    return {key: value for key, value in zip(keys, values) if value is not None}
+    pairs: Iterable[Any] = zip(keys, values)
+    return dict(filter(_value_of, pairs))  # no row is empty

@@ -23,7 +23,6 @@ from contextlib import aclosing
 from functools import partial
 from itertools import chain, compress
 from operator import itemgetter, not_
-from weakref import WeakKeyDictionary
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -72,9 +71,6 @@ PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 KEYS_READ_MAX = 4_096
 """Keys that are read together."""
 
-_actions: "WeakKeyDictionary[Reference, LateWrites[_Action]]" = WeakKeyDictionary()
-"""The compiled actions of all levels of a cascade.  They live as long as the plan that has the foreign key with which it begins."""
-
 
 async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, execution: Execution) -> None:
     """Run the actions that a statement's changes ask for, and check its foreign keys, or add them to the deferred ones.
@@ -119,7 +115,7 @@ async def _enforce_removed(
     first: Reference,
     execution: Execution,
 ) -> None:
-    """Run the actions of a foreign key for keys that its parent has lost, or check that no row refers to them.  first: see `_actions`."""
+    """Run the actions of a foreign key for keys that its parent has lost, or check that no row refers to them.  first: as for `_action`."""
     if many:
         is_joined = not removed and is_worth_a_join(reference, many, execution)
         removed |= await single_keys(reference, await _after_join(reference, many, first, execution) if is_joined else many)
@@ -322,15 +318,19 @@ def _values(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> dict[byte
 
 
 def _action(reference: Reference, first: Reference, execution: Execution, *, is_deleted: bool) -> "_Action":
-    """Return the action of a foreign key for deleted rows of the parent, or else for updated ones.  Raises SqlErrors."""
-    known = _actions.get(first) or _actions.setdefault(first, LateWrites())
+    """Return the action of a foreign key for deleted rows of the parent, or else for updated ones.  Raises SqlErrors.
+
+    first: the foreign key with which the cascade has begun.  It keeps the actions of all levels, which may be many with the same key.
+    """
+    known: LateWrites[_Action] = first.actions or LateWrites()
+    first.actions = known
     # The parameters of an action are those of its statement, whose last ones have the time.
     key = (reference.child.table_id, reference.foreign_key.name, reference.parent.table_id, is_deleted, len(execution.parameters))
     return known.get(key, execution, partial(_Action, reference, is_deleted=is_deleted))
 
 
 class _Action:
-    """CASCADE, SET NULL or SET DEFAULT of a foreign key, compiled: the source of a write to the child.  It keeps no `Reference`."""
+    """CASCADE, SET NULL or SET DEFAULT of a foreign key, compiled: the source of a write to the child."""
 
     def __init__(self, reference: Reference, binder: StatementBinder, *, is_deleted: bool) -> None:
         for table in (reference.child, reference.parent):
