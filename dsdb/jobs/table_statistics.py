@@ -336,7 +336,7 @@ class Statistics:
         if not self.percent or not self._is_read:
             return
         changed, self._changed = self._changed, {}
-        missing, self._missing = self._missing, {}
+        missing = dict(self._missing)
         requested_ids = {each for each, rows_id in missing.items() if each not in self._known or self._known[each].index_id != rows_id}
         for table_id, rows in sorted(changed.items()):
             known = self._known.get(table_id)
@@ -348,6 +348,8 @@ class Statistics:
             for table_id in sorted(requested_ids):
                 txn.put(system_key("statistics_wish", table_id), b"")
             await txn.commit()
+        # Cached plans do not ask again, so a request that has failed must be repeated.
+        self._missing = dict(self._missing.items() - missing.items())
 
 
 def _table_of(key: bytes, prefix: bytes) -> int:

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.plants_failures
 
 
 class TrioClock:
-    """A `Clock` that reads trio's clock, which `autojump_clock` advances."""
+    """A `Clock` that reads trio's clock, which simulated time advances."""
 
     def now(self) -> float:
         return trio.current_time()

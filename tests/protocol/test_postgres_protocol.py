@@ -340,3 +340,11 @@ def test_binary_rows_may_end_without_their_trailer_but_not_within_a_row() -> Non
     reader.add(HEADER + row[:-1])
     with pytest.raises(BadCopyFormatError, match="unexpected EOF"):
         reader.finish()
+
+
+def test_each_of_two_describes_before_an_execute_is_kept() -> None:
+    describe = b"D\0\0\0\6P\0"
+    data = b"B\0\0\0\x0c" + bytes(8) + 2 * describe + b"E\0\0\0\x09" + bytes(5) + b"S\0\0\0\4"
+    found = decode_messages(MessageReader(message_bytes_max=1_000, joins_endings=True).receive(data))
+    assert [type(each).__name__ for each in found] == ["Bind", "Describe", "Execute", "Sync"]
+    assert found[2].is_described

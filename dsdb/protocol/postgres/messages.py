@@ -237,6 +237,7 @@ def decode_messages(messages: list[tuple[int, bytes]]) -> list[ClientMessage]:
             found
             and type(found[-1]) is Describe
             and type(first := more[0]) is Execute
+            and not first.is_described
             and found[-1] == Describe(name=first.portal, is_portal=True)
         ):
             more = [msgspec.structs.replace(first, is_described=True), *more[1:]]
