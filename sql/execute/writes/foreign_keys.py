@@ -18,7 +18,7 @@ Invariants:
 - After SKIP LOCKED, a serializable transaction too waits for a referring row before it reports it.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 from itertools import chain, compress
@@ -392,26 +392,31 @@ async def _referencing(
     """
     if not keys:
         return []
+    txn, changes = execution.txn, strength is not LockStrength.KEY_SHARE
     if not execution.is_weak:
-        return await _search(reference, keys, execution, rows_max, is_locking=strength > LockStrength.KEY_SHARE)
-    txn, key_of, locked = execution.txn, rows_of(reference.child).key, set[bytes]()
-    # Under READ COMMITTED, the lock on a row that is newer than the statement's timestamp moves that timestamp.
-    sees_changes, mark = txn.isolation is Isolation.READ_COMMITTED and strength is not LockStrength.KEY_SHARE, txn.savepoint()
+        row_keys, stored = await _candidates(reference, keys, execution, rows_max)
+        if changes and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
+            stored = await execution.get_for_update(row_keys)
+        return await _referring_rows(reference, keys, row_keys, stored, txn, rows_max)
+    key_of, locked, mark = rows_of(reference.child).key, set[bytes](), txn.savepoint()
     try:
         for _ in range(SEARCHES_MAX):
-            read_ts = txn.read_ts
+            # Under READ COMMITTED, a lock on a row that is newer than the statement's timestamp moves that timestamp.
+            read_ts = txn.read_ts if changes and txn.isolation is Isolation.READ_COMMITTED else None
             with txn.checked():
-                rows = await _search(reference, keys, execution, rows_max, is_locking=False)
-            new = sorted(set(map(key_of, rows)) - locked)
-            if not new or (len(rows) > LOCKED_ROWS_MAX and strength is LockStrength.KEY_SHARE):
+                row_keys, stored = await _candidates(reference, keys, execution, rows_max)
+                is_read_by_locks = read_ts is not None and reference.is_exact and not locked and 0 < len(row_keys) <= KEYS_READ_MAX
+                rows = [] if is_read_by_locks else await _referring_rows(reference, keys, row_keys, stored, txn, rows_max)
+            new = row_keys if is_read_by_locks else sorted(set(map(key_of, rows)) - locked)
+            if not new or (len(rows) > LOCKED_ROWS_MAX and not changes):
                 return rows
-            if len(new) > KEYS_READ_MAX and strength is not LockStrength.KEY_SHARE:
+            if len(new) > KEYS_READ_MAX and changes:
                 await execution.lock_many(in_parts(new), strength)
             else:
                 for begin in range(0, len(new), KEYS_READ_MAX):
-                    await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
-            if sees_changes and read_ts is not None and txn.read_ts == read_ts:
-                return rows
+                    stored = await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
+            if read_ts is not None and txn.read_ts == read_ts:
+                return await _referring_rows(reference, keys, new, stored, txn, rows_max) if is_read_by_locks else rows
             # The holders of their locks may have changed these rows, so the commit must not check this search.
             txn.rollback_to(mark)
             locked.update(new)
@@ -420,24 +425,34 @@ async def _referencing(
     raise StatementRetryError("other transactions changed the referring rows too often")
 
 
-async def _search(
-    reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution, rows_max: int | None, *, is_locking: bool
-) -> list[Row]:
-    table, index = rows_of(reference.child), reference.child_rows
+async def _candidates(
+    reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution, rows_max: int | None
+) -> tuple[list[bytes], list[bytes | None]]:
+    """Return the primary keys of the rows that may refer to some keys.  Also return these rows, if the search has read them."""
+    index = reference.child_rows
     stored: list[bytes | None] = []
     if index is None:
         row_keys = await _scan_table(reference, keys, execution)
     else:
         spans = joined_spans(filter(None, map(reference.span, keys.values())))
-        row_keys, stored = await _scan_index(table, index, spans, execution, rows_max if reference.is_exact else None)
+        row_keys, stored = await _scan_index(rows_of(reference.child), index, spans, execution, rows_max if reference.is_exact else None)
     ScanCounter(reference.child, () if index is None else [index.table.primary]).note(execution, 1, len(row_keys))
-    if is_locking and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
-        stored = await execution.get_for_update(row_keys)
-    found: list[Row] = []
+    return row_keys, stored
+
+
+async def _referring_rows(
+    reference: Reference,
+    keys: Container[object],
+    row_keys: Sequence[bytes],
+    stored: Sequence[bytes | None],
+    txn: Transaction,
+    rows_max: int | None,
+) -> list[Row]:
+    """Return those of some candidates that refer to some keys.  stored: their values; empty if they have yet to be read."""
+    decode, found = rows_of(reference.child).decode, list[Row]()
     for begin in range(0, len(row_keys), KEYS_READ_MAX):
-        some = stored[begin : begin + KEYS_READ_MAX] or await execution.txn.get(row_keys[begin : begin + KEYS_READ_MAX])
-        rows = map(table.decode, filter(None, some))
-        found += [row for row in rows if reference.key_in_child(row) in keys]
+        some = stored[begin : begin + KEYS_READ_MAX] or await txn.get(row_keys[begin : begin + KEYS_READ_MAX])
+        found += [row for row in map(decode, filter(None, some)) if reference.key_in_child(row) in keys]
         if rows_max is not None and len(found) >= rows_max:
             return found[:rows_max]
         if len(some) > SLICE_ROWS_MAX:
@@ -448,7 +463,7 @@ async def _search(
 async def _scan_index(
     table: TableRows, index: TableRows, spans: Sequence[Span], execution: Execution, limit: int | None
 ) -> tuple[list[bytes], list[bytes | None]]:
-    """Return the primary keys of the entries in some spans of an index of a table.  Also return their rows, if the scan has read them."""
+    """Do what `_candidates` does for some spans of an index of a table."""
     positions = {column.column_id: position for position, column in enumerate(index.table.columns)}
     key_positions = [positions[part.column_id] for part in table.table.primary.columns]
     if len(spans) <= SPANS_SCANNED_MAX:

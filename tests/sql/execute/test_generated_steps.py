@@ -66,10 +66,11 @@ def test_a_kept_action_follows_the_catalogue_and_the_session(db: Connection) -> 
         assert db.execute("SELECT parent, note FROM children WHERE id = $1", (number,)).fetchall() == [expected], change
 
 
-@pytest.mark.parametrize("key", ["sale, number", "number, sale"])
-def test_a_cascade_finds_more_rows_than_it_first_asks_for(db: Connection, monkeypatch: pytest.MonkeyPatch, key: str) -> None:
+@pytest.mark.parametrize(("key", "mode"), [("sale, number", "postgres"), ("number, sale", "postgres"), ("number, sale", "strict")])
+def test_a_cascade_finds_more_rows_than_it_first_asks_for(db: Connection, monkeypatch: pytest.MonkeyPatch, key: str, mode: str) -> None:
     monkeypatch.setattr(foreign_keys, "KEYS_READ_MAX", 8)
     monkeypatch.setattr(foreign_keys, "SPANS_SCANNED_MAX", 4)
+    db.execute(f"SET isolation_mode = {mode}")
     db.execute(f"""
         DROP TABLE IF EXISTS lines, sales;
         CREATE TABLE sales (id int PRIMARY KEY);
