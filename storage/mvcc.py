@@ -162,7 +162,8 @@ def newest(reader: Reader, key: bytes) -> Newest:
     """Return the newest version of a key, and its intent.  Without an intent this costs one seek."""
     found, intent = _first_from(reader, key, INTENT_SUFFIX), None
     if found is not None and found[1][:1] == INTENT:
-        found, intent = _first_from(reader, key, version_suffix(Timestamp(MAX_TIMESTAMP - 1))), decode_intent(found[1])
+        intent = decode_intent(found[1])
+        found = _first_from(reader, key, version_suffix(Timestamp(MAX_TIMESTAMP - 1)))
     if found is None:
         return NEVER_WRITTEN if intent is None else Newest(MIN_TIMESTAMP, None, intent)
     ts, is_there = _head(*found)

@@ -86,8 +86,8 @@ def compile_scalar(bound: Scalar, columns: Mapping[str, int]) -> Callable[[Seque
         return evaluate
     source = Source("evaluate", "row, parameters")
     source.line(f"return {ScalarWriter(source, [('row', columns)]).value(bound)}")
-    evaluate = source.function()
-    return evaluate
+    compiled: Evaluator = source.function()
+    return compiled
 
 
 def compile_row(scalars: Sequence[Scalar], columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], tuple[Datum, ...]]:

@@ -193,7 +193,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                     self._stop_serving()
                     return
             # A COPY reads further messages, also Terminate.
-            if not inbox or self._outbox_bytes > self._limits.output_bytes or side.phase is Phase.CLOSED:
+            if not inbox or self._outbox_bytes > self._limits.output_bytes or self._side.phase is Phase.CLOSED:
                 await self._flush()
 
     async def _fail(self, message: ClientMessage, error: Exception) -> type:

@@ -171,7 +171,7 @@ class _RowWriter:
         return " + ".join([row for row, _ in self._scalars.rows])
 
     def _set(self, row: str, columns: Sequence[str], *, keeps_row: bool = False) -> None:
-        part = self._source.assign(row, "row"), positions_of(columns)
+        part: tuple[str, Mapping[str, int]] = self._source.assign(row, "row"), positions_of(columns)
         self._scalars.rows, self.columns = ([*self._scalars.rows, part], (*self.columns, *columns)) if keeps_row else ([part], columns)
 
     def _match(self, step: Match) -> None:

@@ -28,6 +28,8 @@ from dsdb.storage.timestamp import Timestamp
 
 PAUSE_COST = 1_000
 """Other tasks run after this much work, in the unit of `Estimate.cost`.  That takes one to three milliseconds."""
+STEPS_OF_PAUSE = 16
+"""Nested statements that take about as long."""
 
 
 class Pace(msgspec.Struct, eq=False, kw_only=True):
@@ -85,7 +87,7 @@ class Nesting(msgspec.Struct, eq=False):
     reader: Reader | None = None
     """While calls run in lockstep: makes the reads of their statements."""
     steps_max: int = 0
-    """Meanwhile, the limit of `steps`.  Turns of loops lower it."""
+    """Meanwhile, the limit of `steps`.  Turns of loops and other work lower it."""
     has_left_catalog: bool = False
     """Whether the statement has released the catalogue, after checking that the lease covers its read timestamp."""
     has_newer_reads: bool = False
@@ -179,3 +181,11 @@ class Attempt(Pace, eq=False):
             if each.covers(read_ts):
                 return each.catalog
         raise DeadlineExceededError("the catalogue was changed while the statement waited for a timestamp")
+
+    async def pause(self) -> None:
+        """Let other tasks run.  Raises OutOfStepError if calls in lockstep work too long, because nobody may want their rows."""
+        if (nesting := self.nesting) is not None and nesting.reader is not None:
+            nesting.steps_max -= STEPS_OF_PAUSE
+            if nesting.steps > nesting.steps_max:
+                raise OutOfStepError
+        await Pace.pause(self)

@@ -157,6 +157,22 @@ def test_calls_in_lockstep_that_poll_see_a_later_commit_and_can_be_cancelled(mon
     with_database(scenario)
 
 
+@pytest.mark.parametrize(
+    "endless", ["LOOP END LOOP", "x := (WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT n FROM r WHERE n = 2 LIMIT 1)"]
+)
+def test_a_call_for_an_unwanted_row_does_not_run_for_ever(endless: str) -> None:
+    async def scenario(run: Run, _: Run) -> None:
+        await run(
+            "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 100); SET executor = rows; "
+            "CREATE FUNCTION f(i int) RETURNS int LANGUAGE plpgsql AS $$ DECLARE x int; BEGIN "
+            f"SELECT id INTO x FROM t WHERE id = i; IF i = 4 THEN {endless}; END IF; RETURN i; END $$"
+        )
+        with trio.fail_after(60):
+            assert not await run("SELECT id, generate_series(1, 3) FROM t WHERE f(id) > 0 LIMIT 7")
+
+    with_database(scenario)
+
+
 def test_a_body_is_compiled_again_only_if_its_types_change(monkeypatch: pytest.MonkeyPatch) -> None:
     parsed, parse = list[str](), body._parse_short
     monkeypatch.setattr(body, "_parse_short", lambda text: parsed.append(text) or parse(text))
