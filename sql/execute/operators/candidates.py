@@ -14,9 +14,9 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 
-from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.groups import sorter
 from dsdb.sql.execute.operators.locks import check_count, key_finder, key_finders, locker, unrecorded_run
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import compile_counts, projecting
 from dsdb.sql.ir.scalars import sorted_values
@@ -33,7 +33,7 @@ GROWTH = 8
 class CompiledCandidates:
     """The functions of a `SkipLocked`."""
 
-    def __init__(self, skip: SkipLocked, compile_: Compile) -> None:
+    def __init__(self, skip: SkipLocked, compile_: Compiler) -> None:
         self.after, self.has_effects = skip.after, skip.has_effects
         self.search, self._source = compile_(skip.candidates), compile_(skip.source)
         self.counts = compile_counts(skip.limit, skip.offset, compile_)
@@ -123,7 +123,7 @@ class Candidates:
         return rows[:wanted]
 
 
-def compile_skip_locked(skip: SkipLocked, compile_: Compile) -> Producer:
+def compile_skip_locked(skip: SkipLocked, compile_: Compiler) -> Producer:
     """Compile FOR UPDATE SKIP LOCKED."""
     compiled = CompiledCandidates(skip, compile_)
 

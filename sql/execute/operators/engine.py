@@ -22,7 +22,7 @@ import pyarrow as pa
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_strategy, stages_of, table_of
-from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, KeySearch
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST, ENGINE_KEY_COST
@@ -47,7 +47,7 @@ _VALUE_ERROR_CLASSES = ("21", "22", "23", "0A")
 class Trials:
     """The row executor's trials of one query, for all sessions that share its plan."""
 
-    def __init__(self, adaptive: Adaptive, compile_: Compile) -> None:
+    def __init__(self, adaptive: Adaptive, compile_: Compiler) -> None:
         self._budget = adaptive.budget
         self._adaptive, self._compile = adaptive, compile_
         self._rows_of = compile_.rows(adaptive.by_rows)
@@ -83,7 +83,7 @@ class Trials:
         return rows
 
 
-async def engine_result(query: EngineQuery, run: Run, execution: Execution, compile_: Compile) -> Result:
+async def engine_result(query: EngineQuery, run: Run, execution: Execution, compile_: Compiler) -> Result:
     """Run a query in the engine.  If that fails before its first row, the row executor decides."""
     keys = {each.input_name: own for each in query.searches if (own := await _keys(each, run, compile_)) is not None}
     try:
@@ -97,7 +97,7 @@ async def engine_result(query: EngineQuery, run: Run, execution: Execution, comp
 
 
 async def _streamed(
-    batches: AsyncIterator[pa.RecordBatch], query: EngineQuery, run: Run, compile_: Compile
+    batches: AsyncIterator[pa.RecordBatch], query: EngineQuery, run: Run, compile_: Compiler
 ) -> AsyncIterator[pa.RecordBatch]:
     """Pass on the batches of a query that begins to run only when the first one is wanted."""
     try:
@@ -111,7 +111,7 @@ async def _streamed(
             yield batch
 
 
-async def _by_rows_instead(error: SqlError, query: EngineQuery, run: Run, compile_: Compile) -> Result:
+async def _by_rows_instead(error: SqlError, query: EngineQuery, run: Run, compile_: Compiler) -> Result:
     """Run a query by rows after an error of the engine.  Raise that error if the row executor cannot do better."""
     is_doubtful = query.is_guarded or isinstance(error, FeatureNotSupportedError)
     is_forced = run.execution.session.settings["executor"] == Executor.ENGINE.value
@@ -127,7 +127,7 @@ async def _by_rows_instead(error: SqlError, query: EngineQuery, run: Run, compil
     return Result("SELECT", columns=query.results, batches=batches_of(found), row_count=found.num_rows)
 
 
-async def _keys(search: KeySearch, run: Run, compile_: Compile) -> tuple[bytes, ...] | None:
+async def _keys(search: KeySearch, run: Run, compile_: Compiler) -> tuple[bytes, ...] | None:
     """Return the ascending keys that a search finds; None if they are too many, or if a condition fails."""
     trial = run.with_budget(search.budget)
     try:
@@ -144,7 +144,7 @@ async def _keys(search: KeySearch, run: Run, compile_: Compile) -> tuple[bytes, 
     return tuple(sorted([key_of([row[place] for place in places]) for row in rows]))
 
 
-def compile_engine_query(query: EngineQuery, compile_: Compile) -> Producer:
+def compile_engine_query(query: EngineQuery, compile_: Compiler) -> Producer:
     """Compile a query in the engine.  It runs to its end first, so that its consumer may lock and write."""
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
@@ -155,7 +155,7 @@ def compile_engine_query(query: EngineQuery, compile_: Compile) -> Producer:
     return produce
 
 
-def compile_engine_step(step: EngineStep, compile_: Compile) -> Producer:
+def compile_engine_step(step: EngineStep, compile_: Compiler) -> Producer:
     """Compile a query in the engine over the rows of an operator."""
     source = compile_(step.source)
 
@@ -177,7 +177,7 @@ async def _give_result(result: Result, run: Run, consume: Consumer, wanted: int)
     return wanted
 
 
-def compile_adaptive(adaptive: Adaptive, compile_: Compile) -> Producer:
+def compile_adaptive(adaptive: Adaptive, compile_: Compiler) -> Producer:
     """Compile the choice between the executors."""
     trials, in_engine = Trials(adaptive, compile_), compile_(adaptive.in_engine)
 

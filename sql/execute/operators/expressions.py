@@ -37,8 +37,6 @@ from dsdb.storage.python_source import Source, tuple_of
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 """Returns the value of a scalar for a row."""
-Compile: TypeAlias = Compiler
-"""Compiles an operator and those below it."""
 
 ROUTINE_COST = 10
 """The least work of a call of a user's function, as `Meter` counts it."""
@@ -63,7 +61,7 @@ def compile_single_value(query: WholeQuery) -> Compiled | None:
     return compile_scalar(value, {}) if value is not None and is_immediate(value) and is_evaluable(value) else None
 
 
-def compile_awaited(node: Scalar, columns: Sequence[str], compile_: Compile) -> Awaited:
+def compile_awaited(node: Scalar, columns: Sequence[str], compile_: Compiler) -> Awaited:
     """Compile a planned scalar over rows with some columns."""
     source = Source("evaluate", "row, run", is_async=True)
     source.line(f"return {AwaitingWriter(source, compile_, [('row', positions_of(columns))]).value(node)}")
@@ -76,7 +74,7 @@ class AwaitingWriter(ScalarWriter):
 
     __slots__ = ("_compile", "_copied", "run")
 
-    def __init__(self, source: Source, compile_: Compile, rows: Sequence[tuple[str, Mapping[str, int]]] = (), run: str = "run") -> None:
+    def __init__(self, source: Source, compile_: Compiler, rows: Sequence[tuple[str, Mapping[str, int]]] = (), run: str = "run") -> None:
         super().__init__(source, rows, f"{run}.values")
         self._compile, self.run = compile_, run
         self._copied: Set[object] = frozenset()
@@ -168,7 +166,7 @@ async def _in_thread(evaluate: Evaluator, row: Row, run: Run) -> Any:
     return (await evaluate_long(lambda _, values: [(evaluate(row, values),)], (row,), run))[0][0]
 
 
-def reducer_of(node: Call, compile_: Compile) -> Reducer | None:
+def reducer_of(node: Call, compile_: Compiler) -> Reducer | None:
     """Compile the reduction of a call; None if it has none."""
     reduction = node.reduction
     return None if reduction is None else Reducer(reduction, lambda scalar, columns: compile_awaited(scalar, columns, compile_))
@@ -186,7 +184,7 @@ async def await_routine(call: Call, arguments: Sequence[Any], run: Run) -> Any:
     return result
 
 
-def _compile_subplan(subplan: Subplan, compile_: Compile) -> Awaited:
+def _compile_subplan(subplan: Subplan, compile_: Compiler) -> Awaited:
     """Compile the function from the arguments of a sub-query to its value; for ANY and ALL, to a function that tests a value."""
     rows_of, wanted = compile_.rows(subplan.plan), _ROWS_NEEDED.get(subplan.kind, ALL)
     names, after = subplan.arguments

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeAlias
 
 from dsdb.sql.bind.queries.group_by import GROUPING
-from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, Step, equality_key, filtering, projecting
 from dsdb.sql.functions.casts import comparison_key
@@ -75,7 +75,7 @@ async def in_runs(source: Producer, keys: Step, run_of: Callable[[Row], object] 
     return await process(rows, values) if wanted > 0 else wanted
 
 
-def compile_sort(sort: Sort, compile_: Compile) -> Producer:
+def compile_sort(sort: Sort, compile_: Compiler) -> Producer:
     """Compile a sort."""
     order = sort.order
     source, numbers_of, values = compile_(sort.source), sorter(order), [element.value for element in order]
@@ -93,7 +93,7 @@ def compile_sort(sort: Sort, compile_: Compile) -> Producer:
     return produce
 
 
-def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
+def compile_aggregate(aggregate: Aggregate, compile_: Compiler) -> Producer:
     """Compile grouping and aggregates."""
     source, columns = compile_(aggregate.source), aggregate.source.columns
     keys, key_of = projecting(aggregate.keys, columns, compile_), equality_key(list(map(type_of, aggregate.keys)))
@@ -145,7 +145,7 @@ def _key_name(key: Scalar) -> str | None:
     return key.outer_column if isinstance(key, Parameter) else column_of(key)
 
 
-def compile_call(call: AggregateCall, columns: Sequence[str], compile_: Compile) -> OfGroup:
+def compile_call(call: AggregateCall, columns: Sequence[str], compile_: Compiler) -> OfGroup:
     """Compile a planned aggregate, with its FILTER, ORDER BY and DISTINCT, to a function of a group's rows."""
     passing = None if call.condition is None else filtering([call.condition], columns, compile_)
     operands, order = list(call.arguments), call.order

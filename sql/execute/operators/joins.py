@@ -9,11 +9,10 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
-from dsdb.sql.execute.operators.expressions import Compile, positions_of
-from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Batch, Flow, Pipeline
+from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import is_plain, write_read_ahead
-from dsdb.sql.execute.operators.row_loops import Compute, Decode, Keep, Match, RowStep, argument_terms, is_quick
+from dsdb.sql.execute.operators.row_loops import Compute, Decode, Keep, Match, RowStep, argument_terms, is_quick, positions_of
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.scans import ScanReader, note_large
 from dsdb.sql.execute.operators.steps import equality_key, filtering, project_step, projecting
@@ -109,7 +108,7 @@ async def _values_at(keys: Sequence[bytes | None], run: Run) -> list[bytes | Non
     return list(map(found.get, keys))
 
 
-def _compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
+def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Producer:
     """Compile a nested loop that runs its inner plan for many rows in lockstep."""
     source, inner = compile_(join.source), compile_(join.inner)
     positions, (names, after) = positions_of(join.source.columns), join.arguments
@@ -164,13 +163,13 @@ def write_hash_join(join: HashJoin, pipeline: Pipeline, flow: Flow) -> None:
     pipeline.push(_CompiledHashJoin(join, pipeline.compile).produce, join.columns, flow)
 
 
-def compile_merge_join(join: MergeJoin, compile_: Compile) -> Producer:
+def compile_merge_join(join: MergeJoin, compile_: Compiler) -> Producer:
     """Compile a merge join."""
     return partial(_CompiledHashJoin(join, compile_).merge, join)
 
 
 class _CompiledHashJoin:
-    def __init__(self, join: HashJoin, compile_: Compile) -> None:
+    def __init__(self, join: HashJoin, compile_: Compiler) -> None:
         self._kind = join.kind
         self._source, self._inner = compile_(join.source), compile_(join.inner)
         self._source_keys = projecting([ours for ours, _ in join.keys], join.source.columns, compile_)

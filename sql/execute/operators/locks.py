@@ -17,7 +17,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.expressions import Compile, positions_of
+from dsdb.sql.execute.operators.pipeline import Compiler
+from dsdb.sql.execute.operators.row_loops import positions_of
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.plan.operators import LockedTable, LockRows
 from dsdb.sql.ports.transactions import KeyParts, LockStrength, RowWait
@@ -82,7 +83,7 @@ def locker(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callable[[S
     return lock_all
 
 
-def compile_lock_rows(lock: LockRows, compile_: Compile) -> Producer:
+def compile_lock_rows(lock: LockRows, compile_: Compiler) -> Producer:
     """Compile FOR UPDATE, with or without NOWAIT."""
     source, lock_all = compile_(lock.source), locker(lock.tables, lock.source.columns)
 

@@ -20,7 +20,8 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.sql.catalog.options.storage_parameters import number_of
-from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
+from dsdb.sql.execute.operators.expressions import compile_awaited
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.access.nearest_paths import NearestOrder
@@ -46,7 +47,7 @@ EF_SEARCH_DEFAULT = 40
 LISTS_DEFAULT = 100
 
 
-def compile_nearest(scan: Scan, order: NearestOrder, compile_: Compile) -> Producer:
+def compile_nearest(scan: Scan, order: NearestOrder, compile_: Compiler) -> Producer:
     """Compile a scan by a vector index."""
     return _NearestScan(scan, order, compile_).produce
 
@@ -63,7 +64,7 @@ def _margin(order: NearestOrder, settings: Mapping[str, str]) -> float | None:
 
 
 class _NearestScan:
-    def __init__(self, scan: Scan, order: NearestOrder, compile_: Compile) -> None:
+    def __init__(self, scan: Scan, order: NearestOrder, compile_: Compiler) -> None:
         self._scan = scan
         self._order = order
         self._rows, self._counter = rows_of(scan.table), ScanCounter(scan.table, [order.index])

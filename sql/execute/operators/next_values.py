@@ -5,7 +5,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.scalars import ColumnRef, column_of
@@ -14,7 +14,7 @@ from dsdb.sql.session.commands.sequences import next_values
 from dsdb.sql.table.table_rows import Row
 
 
-def compile_next_values(numbered: NextValues, compile_: Compile) -> Producer:
+def compile_next_values(numbered: NextValues, compile_: Compiler) -> Producer:
     """Compile calls of nextval().  Only rows that the consumer wants get values."""
     source, sequences = compile_(numbered.source), [compile_scalar(node, {}) for node in numbered.sequences]
 

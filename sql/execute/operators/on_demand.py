@@ -20,7 +20,8 @@ import pyarrow as pa
 from dsdb.sql.errors import ObjectNotInStateError
 from dsdb.sql.execute.operators.candidates import Candidates, CompiledCandidates
 from dsdb.sql.execute.operators.engine_runs import gathered
-from dsdb.sql.execute.operators.expressions import Compile, has_effects
+from dsdb.sql.execute.operators.expressions import has_effects
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Meter, Run, collect
 from dsdb.sql.execute.operators.steps import Step, compile_counts, filtering, projecting
 from dsdb.sql.ir.evaluate import compile_scalar
@@ -37,7 +38,7 @@ from dsdb.sql.table.table_rows import Row
 _Upper = Project | Filter | NextValues | Limit
 
 
-def cut_plan(root: Operator, compile_: Compile) -> "CutPlan | None":
+def cut_plan(root: Operator, compile_: Compiler) -> "CutPlan | None":
     """Compile a plan in two parts.  Return None if it has no effects that can wait."""
     upper: list[_Upper] = []
     below = root.source if isinstance(root, Snapshot) else root
@@ -68,7 +69,7 @@ def _reads_tables(scalars: Sequence[Scalar]) -> bool:
 class CutPlan:
     """The two parts of a plan.  upper: from the lowest operator on."""
 
-    def __init__(self, upper: Sequence[_Upper], below: Operator, snapshot: Snapshot | None, compile_: Compile) -> None:
+    def __init__(self, upper: Sequence[_Upper], below: Operator, snapshot: Snapshot | None, compile_: Compiler) -> None:
         self.steps = [None if isinstance(each, Limit) else _step(each, compile_) for each in upper]
         """None for a Limit."""
         self.counts = {at: compile_counts(each.limit, each.offset, compile_) for at, each in enumerate(upper) if isinstance(each, Limit)}
@@ -82,7 +83,7 @@ class CutPlan:
         """Of the lower part, if their types are known, so that its rows can wait in a file."""
 
 
-def _step(operator: Project | Filter | NextValues, compile_: Compile) -> Step:
+def _step(operator: Project | Filter | NextValues, compile_: Compiler) -> Step:
     columns = operator.source.columns
     if isinstance(operator, Filter):
         return filtering(operator.conditions, columns, compile_)

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Sequence
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.execute.operators.batching import RUNS_MAX
-from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run
 from dsdb.sql.execute.operators.sets import is_simple_scan, merging, one_after_another
 from dsdb.sql.plan.operators import Operator, PartitionScan
@@ -15,7 +15,7 @@ LEAF_COST = 20
 """Work of beginning to read a further leaf, for `Meter`."""
 
 
-def compile_partition_scan(scan: PartitionScan, compile_: Compile) -> Producer:
+def compile_partition_scan(scan: PartitionScan, compile_: Compiler) -> Producer:
     """Compile the scan of a partitioned table."""
     compiled: dict[Operator, tuple[Producer, bool, bool]] = {}
     merge = merging(scan.order, scan.columns, compile_) if scan.order else None

@@ -9,7 +9,8 @@ import itertools
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from dsdb.sql.execute.operators.expressions import Compile, await_routine, has_effects
+from dsdb.sql.execute.operators.expressions import await_routine, has_effects
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import projecting
 from dsdb.sql.functions.sets import ORDINALITY
@@ -24,13 +25,13 @@ CHARS_PER_VALUE = 20
 """A text that is taken apart counts as one value for this many characters."""
 
 
-def compile_project_set(project: ProjectSet, compile_: Compile) -> Producer:
+def compile_project_set(project: ProjectSet, compile_: Compiler) -> Producer:
     """Compile set-returning functions."""
     return _CompiledProjectSet(project, compile_).produce
 
 
 class _CompiledProjectSet:
-    def __init__(self, project: ProjectSet, compile_: Compile) -> None:
+    def __init__(self, project: ProjectSet, compile_: Compiler) -> None:
         calls = [call for call in project.calls if isinstance(call, Call)]
         assert len(calls) == len(project.calls), "as planned"
         arguments = [argument for call in calls for argument in call.operands]

@@ -19,11 +19,10 @@ from operator import itemgetter
 from typing import Any, TypeAlias
 
 from dsdb.sql.execute.operators.batching import BATCHED
-from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
 from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, present
 from dsdb.sql.execute.operators.nearest import compile_nearest
-from dsdb.sql.execute.operators.pipeline import Batch, Flow, Pipeline
+from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.read_ahead import write_read_ahead
 from dsdb.sql.execute.operators.row_loops import Decode, write_conditions
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run
@@ -139,7 +138,7 @@ def note_large(stored: Sequence[bytes], run: Run) -> None:
     run.meter.is_heavy = run.meter.is_heavy or max(map(len, stored)) > BYTES_MAX
 
 
-def compile_read_present(present: ReadPresent, compile_: Compile) -> Producer:
+def compile_read_present(present: ReadPresent, compile_: Compiler) -> Producer:
     """Compile a read of the present.  So access that a deleted row gave ends immediately, as after REVOKE."""
     source = compile_(present.source)
 
@@ -305,7 +304,7 @@ class ScanReader:
 class _LockingScan:
     """Locks the rows at whole primary keys as it reads them."""
 
-    def __init__(self, scan: Scan, reader: ScanReader, compile_: Compile) -> None:
+    def __init__(self, scan: Scan, reader: ScanReader, compile_: Compiler) -> None:
         assert scan.lock is not None, "the caller has checked it"
         self._scan, self._wait, self._reader = scan, scan.lock, reader
         self._passing = filtering(scan.conditions, scan.columns, compile_) if scan.conditions else None

@@ -8,9 +8,9 @@ from contextlib import AsyncExitStack
 from functools import partial
 
 from dsdb.sql.execute.operators.batching import RUNS_MAX, fill_once
-from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.groups import sorter
 from dsdb.sql.execute.operators.long_values import may_lengthen
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.pulling import PulledRows, pull_together
 from dsdb.sql.execute.operators.read_ahead import is_plain
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
@@ -22,7 +22,7 @@ from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row
 
 
-def compile_append(append: Append, compile_: Compile) -> Producer:
+def compile_append(append: Append, compile_: Compiler) -> Producer:
     """Compile UNION ALL."""
     sources, are_simple = list(map(compile_, append.sources)), all(map(is_simple_scan, append.sources))
     if append.order:
@@ -63,7 +63,7 @@ async def one_after_another(sources: Sequence[Producer], share_requests: bool, r
 
 
 def merging(
-    order: Sequence[SortKey], columns: Sequence[str], compile_: Compile
+    order: Sequence[SortKey], columns: Sequence[str], compile_: Compiler
 ) -> Callable[[Sequence[Producer], bool, Run, Consumer, int], Awaitable[int]]:
     """Merge sorted sources: sort their present batches together, and give the rows up to the end of the first batch that ends."""
     keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
@@ -91,7 +91,7 @@ def merging(
     return produce
 
 
-def compile_set_operation(operation: SetOperation, compile_: Compile) -> Producer:
+def compile_set_operation(operation: SetOperation, compile_: Compiler) -> Producer:
     """Compile INTERSECT or EXCEPT."""
     source, other, key_of = compile_(operation.source), compile_(operation.other), equality_key(operation.types)
 
@@ -117,7 +117,7 @@ def compile_set_operation(operation: SetOperation, compile_: Compile) -> Produce
     return produce
 
 
-def compile_with(with_: With, compile_: Compile) -> Producer:
+def compile_with(with_: With, compile_: Compiler) -> Producer:
     """Compile WITH."""
     source = compile_(with_.source)
     queries = [(name, compile_(query), isinstance(query, RecursiveUnion)) for name, query in with_.queries]
@@ -197,7 +197,7 @@ def _stepwise(recursion: Producer, defining: Run) -> RowsFrom:
     return rows
 
 
-def compile_cte_scan(scan: CteScan, compile_: Compile) -> Producer:
+def compile_cte_scan(scan: CteScan, compile_: Compiler) -> Producer:
     """Compile a reference to a query of WITH."""
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
@@ -218,7 +218,7 @@ class _Recursion:
         self.seen = SeenRows()
 
 
-def compile_recursive_union(union: RecursiveUnion, compile_: Compile) -> Producer:
+def compile_recursive_union(union: RecursiveUnion, compile_: Compiler) -> Producer:
     """Compile a recursive query.  It gives each step as one batch, and continues where its last call with the same `Run.local` stopped."""
     start, step, key_of = compile_(union.source), compile_(union.step), equality_key(union.types)
 

@@ -12,10 +12,10 @@ from typing import Any, TypeAlias
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
 from dsdb.sql.execute.operators.calls_ahead import CallsAhead, shared_calls
-from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, Compile, compile_awaited, has_effects, positions_of
+from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, compile_awaited, has_effects
 from dsdb.sql.execute.operators.long_values import may_lengthen, next_batch_size
-from dsdb.sql.execute.operators.pipeline import Batch, Flow, Pipeline
-from dsdb.sql.execute.operators.row_loops import Compute, Keep, RowStep, is_quick, write_steps
+from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
+from dsdb.sql.execute.operators.row_loops import Compute, Keep, RowStep, is_quick, positions_of, write_steps
 from dsdb.sql.execute.operators.run import ALL, Run
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.rewriting import nodes_in
@@ -63,7 +63,7 @@ def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequenc
     return values
 
 
-def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Compile) -> Step:
+def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Compiler) -> Step:
     """Compile the step that keeps the rows which satisfy planned conditions."""
     awaited = [condition for condition in conditions if not is_immediate(condition)]
     first = _looping(Keep(list(filter(is_immediate, conditions)) if awaited else conditions), columns)
@@ -78,7 +78,7 @@ def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Co
     return step if later else first
 
 
-def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Compile) -> Step:
+def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Compiler) -> Step:
     """Compile the step that turns each row into the values of planned scalars."""
     if all(isinstance(node, ColumnRef) or is_immediate(node) for node in scalars):
         return _looping(Compute(scalars), columns)
@@ -221,7 +221,7 @@ def write_distinct(distinct: Distinct, pipeline: Pipeline, flow: Flow) -> None:
     pipeline.write(distinct.source, Flow(take, flow.wanted))
 
 
-def _write_counts(limit: Scalar | None, offset: Scalar | None, source: Source, compile_: Compile) -> str:
+def _write_counts(limit: Scalar | None, offset: Scalar | None, source: Source, compile_: Compiler) -> str:
     """Write LIMIT and OFFSET, and return the expression of both numbers."""
     writer = AwaitingWriter(source, compile_)
     skipped, most = ["None" if node is None else writer.value(node) for node in (offset, limit)]
@@ -236,7 +236,7 @@ def _checked_counts(most: int | None, skipped: int | None) -> tuple[int, int]:
     return ALL if most is None else most, skipped or 0
 
 
-def compile_counts(limit: Scalar | None, offset: Scalar | None, compile_: Compile) -> Callable[[Run], Awaitable[tuple[int, int]]]:
+def compile_counts(limit: Scalar | None, offset: Scalar | None, compile_: Compiler) -> Callable[[Run], Awaitable[tuple[int, int]]]:
     """Compile LIMIT and OFFSET.  The function raises InvalidLimitError, InvalidOffsetError."""
     source = Source("counts", "run", is_async=True)
     source.line(f"return {_write_counts(limit, offset, source, compile_)}")

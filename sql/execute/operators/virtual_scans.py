@@ -1,13 +1,13 @@
 """Reads the rows of a virtual table: all, or those with some keys."""
 
-from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, give
 from dsdb.sql.plan.operators import VirtualScan
 from dsdb.sql.plan.tree.engine_parts import ENGINE_VIRTUAL_ROW_COST
 from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 
 
-def compile_virtual_scan(scan: VirtualScan, compile_: Compile) -> Producer:
+def compile_virtual_scan(scan: VirtualScan, compile_: Compiler) -> Producer:
     """Compile a scan of a virtual table."""
     pairs_of = None if scan.lookup is None else scan.lookup.compiled()
 

@@ -15,8 +15,9 @@ from itertools import groupby
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.errors import FrameOffsetError, NthValueError, NtileError, NullNotAllowedError
-from dsdb.sql.execute.operators.expressions import Compile, compile_awaited, reducer_of
+from dsdb.sql.execute.operators.expressions import compile_awaited, reducer_of
 from dsdb.sql.execute.operators.groups import INLINE_ROWS_MAX, in_runs, sorted_key, sorter
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import equality_key, projecting
 from dsdb.sql.functions.registry import Fold
@@ -42,7 +43,7 @@ class Partition(NamedTuple):
     edges: list[int]
 
 
-def compile_window(window: Window, compile_: Compile) -> Producer:
+def compile_window(window: Window, compile_: Compiler) -> Producer:
     """Compile the calls over one PARTITION BY and ORDER BY.  The rows leave in that order."""
     source, columns, width = compile_(window.source), window.source.columns, len(window.partition)
     order = [*window.partition, *window.order]
@@ -97,7 +98,7 @@ def compile_window(window: Window, compile_: Compile) -> Producer:
     return produce
 
 
-def _compile_call(call: AggregateCall, columns: Sequence[str], compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Any]]]:
+def _compile_call(call: AggregateCall, columns: Sequence[str], compile_: Compiler) -> Callable[[Partition, Run], Awaitable[list[Any]]]:
     """Compile a call with OVER to a function that gives its value for each row of a partition."""
     assert call.over is not None, "as planned"
     overload, frames_of = call.overload, _compile_frames(call.over.frame or WindowFrame(), compile_)
@@ -125,7 +126,7 @@ def _compile_call(call: AggregateCall, columns: Sequence[str], compile_: Compile
     return evaluate
 
 
-def _compile_frames(clause: WindowFrame, compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Frame]]]:
+def _compile_frames(clause: WindowFrame, compile_: Compiler) -> Callable[[Partition, Run], Awaitable[list[Frame]]]:
     """Compile a frame clause to a function that gives the frame of each row."""
     start_of, end_of = _compile_offset(clause.start, "start", compile_), _compile_offset(clause.end, "end", compile_)
 
@@ -141,7 +142,7 @@ def _compile_frames(clause: WindowFrame, compile_: Compile) -> Callable[[Partiti
     return frames
 
 
-def _compile_offset(end: FrameEnd, side: str, compile_: Compile) -> Callable[[Run], Awaitable[int]]:
+def _compile_offset(end: FrameEnd, side: str, compile_: Compiler) -> Callable[[Run], Awaitable[int]]:
     """Compile the distance from a row to one end of its frame.  The function raises NullNotAllowedError, FrameOffsetError."""
     given = None if end.offset is None else compile_awaited(end.offset, (), compile_)
     sign, fixed = -1 if end.side == "PRECEDING" else 1, ALL if end.is_unbounded else 0

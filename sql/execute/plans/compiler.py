@@ -4,7 +4,6 @@ from collections.abc import Callable
 from typing import Any
 
 from dsdb.sql.execute.operators import candidates, engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
-from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.partition_scans import compile_partition_scan
 from dsdb.sql.execute.operators.pipeline import Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import Producer
@@ -25,7 +24,7 @@ WRITERS: dict[type[operators.Operator], Callable[[Any, Pipeline, Flow], None]] =
     operators.Mutate: write_mutate,
 }
 """The operators that pass rows on, and share a generated function."""
-PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = {
+PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compiler], Producer]] = {
     operators.PartitionScan: compile_partition_scan,
     operators.VirtualScan: compile_virtual_scan,
     operators.EngineQuery: engine.compile_engine_query,

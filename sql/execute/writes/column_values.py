@@ -19,7 +19,7 @@ from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.printer import engine_output, render
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.writes.column_casts import cast_unchanged
@@ -47,7 +47,7 @@ class ColumnValues:
     evaluator: compiles planned scalars; or for each bound scalar its compiled function.
     """
 
-    def __init__(self, scalars: Sequence[Scalar], columns: Sequence[ResultColumn], evaluator: Compile | Sequence[RowFunction]) -> None:
+    def __init__(self, scalars: Sequence[Scalar], columns: Sequence[ResultColumn], evaluator: Compiler | Sequence[RowFunction]) -> None:
         self._scalars, self._evaluator = scalars, evaluator
         self._positions = {column.name: position for position, column in enumerate(columns)}
         self._layouts = [layout_column(0, column.type) for column in columns]

@@ -25,8 +25,7 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
-from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.pipeline import Batch, Flow, Pipeline
+from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import ALL, Run, with_counted
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
@@ -85,7 +84,7 @@ def _leaves_rows_alone(mutate: Mutate) -> bool:
 
 
 class _Mutation:
-    def __init__(self, mutate: Mutate, compile_: Compile) -> None:
+    def __init__(self, mutate: Mutate, compile_: Compiler) -> None:
         self._mutate, self._write = mutate, (write := mutate.write)
         self._source = SourceRows(mutate, compile_, self._changing if _leaves_rows_alone(mutate) else None)
         self._stream = compile_(mutate.source) if mutate.is_streamed else None

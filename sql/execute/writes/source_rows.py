@@ -25,9 +25,9 @@ from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
-from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.operators.steps import Step
 from dsdb.sql.execute.writes.key_groups import KeySorter
@@ -58,7 +58,7 @@ Found: TypeAlias = Sequence[Row] | pa.Table
 class SourceRows:
     """The compiled source of a write.  changing: returns those of some rows that the write will change, if it leaves some alone."""
 
-    def __init__(self, mutate: Mutate, compile_: Compile, changing: Step | None = None) -> None:
+    def __init__(self, mutate: Mutate, compile_: Compiler, changing: Step | None = None) -> None:
         self._changing = changing
         source = without_nextval(mutate.source)
         self._adds_numbers = source is not mutate.source

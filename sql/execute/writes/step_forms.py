@@ -23,8 +23,9 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from dsdb.sql.execute.operators.expressions import Compile, positions_of
 from dsdb.sql.execute.operators.long_values import long_values_test
+from dsdb.sql.execute.operators.pipeline import Compiler
+from dsdb.sql.execute.operators.row_loops import positions_of
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.writes.column_values import ColumnValues
@@ -227,7 +228,7 @@ class WriteSteps:
 class Scalars:
     """Scalars of a statement over rows with some columns, in both forms."""
 
-    def __init__(self, scalars: Sequence[Scalar], columns: Sequence[ResultColumn], compile_: Compile) -> None:
+    def __init__(self, scalars: Sequence[Scalar], columns: Sequence[ResultColumn], compile_: Compiler) -> None:
         self.nodes, self._columns, self._compile = scalars, columns, compile_
         self.positions = positions_of([each.name for each in columns])
         self.are_immediate = all(map(is_immediate, scalars))

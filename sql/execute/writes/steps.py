@@ -25,7 +25,7 @@ from dsdb.sql.bind.writes.target_table import CompiledExpression, RowConstraints
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
 from dsdb.sql.execute.writes.column_values import ColumnValues
@@ -58,7 +58,7 @@ class CompiledWrite:
     """
 
     def __init__(
-        self, write: Write, scalars: Sequence[Scalar], compile_: Compile, *, shares_table: bool = False, calls_volatile: bool = False
+        self, write: Write, scalars: Sequence[Scalar], compile_: Compiler, *, shares_table: bool = False, calls_volatile: bool = False
     ) -> None:
         self.write, self._scalars, self._compile = write, scalars, compile_
         self._shares_table, self._calls_volatile = shares_table, calls_volatile

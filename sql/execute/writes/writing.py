@@ -20,7 +20,7 @@ import pyarrow as pa
 
 from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import SqlError, TriggeredChangeError
-from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
 from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes
 from dsdb.sql.execute.writes.triggers import TableTriggers
@@ -239,7 +239,7 @@ def writes_of(run: Run) -> StatementWrites:
     return writes
 
 
-def compile_snapshot(snapshot: Snapshot, compile_: Compile) -> Producer:
+def compile_snapshot(snapshot: Snapshot, compile_: Compiler) -> Producer:
     """Compile the reads of a statement that could meet its own writes."""
     source = compile_(snapshot.source)
 
