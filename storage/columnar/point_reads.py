@@ -99,15 +99,18 @@ def get_many(blocks: Blocks, keys: Sequence[bytes], view: View) -> list[bytes | 
     return values
 
 
-def newest(blocks: Blocks, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP) -> dict[bytes, Newest]:
-    """Return the newest version and the intent of each key (ascending).  A key deleted at or below `since` may be PERHAPS_DELETED."""
+def newest(blocks: Blocks, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, *, has_blocks: bool = True) -> dict[bytes, Newest]:
+    """Return the newest version and the intent of each key (ascending).  A key deleted at or below `since` may be PERHAPS_DELETED.
+
+    has_blocks: False if the range of the keys has none.  Then a damaged block of the next range cannot fail the read.
+    """
     found, missing, in_delta = {}, [], mvcc.possibly_stored(blocks.reader, keys)
     for key in keys:
         state = found[key] = mvcc.newest(blocks.reader, key) if key in in_delta else NEVER_WRITTEN
         if state.ts == MIN_TIMESTAMP:
             missing.append(key)
             since = since if state.intent is None else MIN_TIMESTAMP
-    if missing:
+    if missing and has_blocks:
         for key, state in _in_blocks(blocks, missing, MAX_TIMESTAMP, since).items():
             intent = found[key].intent
             found[key] = state if intent is None else Newest(state.ts, state.value, intent)

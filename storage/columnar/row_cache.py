@@ -65,8 +65,8 @@ class RowCache:
         """Return the states of keys, as far as they are cached."""
         return [self._recent.get(key) or self._older.get(key) for key in keys]
 
-    def newest(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP) -> list[Newest]:
-        """Return the states of keys, in the same order, and cache them.  since: as for `point_reads.newest`."""
+    def newest(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, *, has_blocks: bool = True) -> list[Newest]:
+        """Return the states of keys, in the same order, and cache them.  since, has_blocks: as for `point_reads.newest`."""
         try:
             return list(map(self._recent.__getitem__, keys))
         except KeyError:
@@ -80,7 +80,7 @@ class RowCache:
             else:
                 missing.append(key)
         if missing:
-            loaded = point_reads.newest(self._blocks, sorted(set(missing)), since)
+            loaded = point_reads.newest(self._blocks, sorted(set(missing)), since, has_blocks=has_blocks)
             self._keep(loaded)
             found |= loaded
         return list(map(found.__getitem__, keys))

@@ -10,6 +10,7 @@ Invariants:
 """
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import chain, compress
 from operator import not_
 from typing import Protocol
@@ -147,13 +148,14 @@ class CachedRows:
     def __init__(self, stored: Rows, cache: RowCache) -> None:
         self._stored = stored
         self._cache = cache
-        self.newest, self.changes, self.scan = cache.newest, stored.changes, stored.scan
+        self.newest = partial(cache.newest, has_blocks=False) if isinstance(stored, DeltaRows) else cache.newest
+        self.changes, self.scan = stored.changes, stored.scan
 
     def get_many(self, keys: Sequence[bytes], view: View) -> list[bytes | None]:
         """Read the values of keys."""
         values: list[bytes | None] = []
         undecided: list[int] = []
-        for state in self._cache.newest(keys, view.ts):
+        for state in self.newest(keys, view.ts):
             if state.ts > view.ts or state.intent is not None:
                 undecided.append(len(values))
             values.append(state.value)

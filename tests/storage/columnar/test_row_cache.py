@@ -11,10 +11,11 @@ from dsdb.storage.columnar import row_cache
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.row_cache import RowCache
-from dsdb.storage.columnar.rows import CachedRows, FoldedRows
+from dsdb.storage.columnar.rows import CachedRows, DeltaRows, FoldedRows
 from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
-from dsdb.storage.errors import DiskFullError
+from dsdb.storage.errors import CorruptionError, DiskFullError
 from dsdb.storage.keys import point_span, prefix_span
 from dsdb.storage.versions import Intent, IntentsFoundError, View
 from tests.sim import row_cache_mutants
@@ -139,3 +140,15 @@ def test_hot_rows_stay_in_a_full_cache_that_the_garbage_collector_does_not_visit
     for entries in (table.row_cache._recent, table.row_cache._older):
         assert not any(map(gc.is_tracked, entries.values()))
         assert not gc.is_tracked(entries) or gc.is_tracked({}), "since Python 3.14 all dictionaries are tracked"
+
+
+def test_a_range_without_blocks_does_not_read_the_damaged_block_of_the_next():
+    table = CachedTable()
+    table.load([8, 9])
+    batch = table.engine.new_batch()
+    batch.put(Family.INDEX, key_of(9), bytes(4) + table.engine.get(Family.INDEX, key_of(9))[4:])
+    table.engine.write(batch)
+    cache = RowCache(Blocks(table.engine), ColumnCache(1 << 20))
+    with pytest.raises(CorruptionError):
+        CachedRows(table.stored, cache).get_many([key_of(1)], View(table.clock))
+    assert CachedRows(DeltaRows(table.engine), cache).get_many([key_of(1)], View(table.clock)) == [None]
