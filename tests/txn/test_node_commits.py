@@ -228,3 +228,37 @@ def test_the_leaseholder_moves_a_serializable_waiter_to_the_new_version(is_chang
         await txn.rollback()
 
     placed(body)
+
+
+def test_the_reads_of_a_commit_that_finds_a_duplicate_still_hold() -> None:
+    async def body(cluster, counts) -> None:
+        new, refused, writer, inserter = A + b"new", *[cluster.begin(GATEWAY) for _ in range(3)]
+        await refused.get([A])
+        await writer.get([new])
+        inserter.insert(new, b"first")
+        await inserter.commit()
+        refused.put(A, b"refused")
+        refused.insert(new, b"second")
+        with pytest.raises(KeyExistsError):
+            await refused.commit()
+        # The refused transaction has seen the old A and the new key, so the writer cannot come between.
+        writer.put(A, b"written")
+        with pytest.raises(TransactionRetryError):
+            await writer.commit()
+
+    placed(body)
+
+
+def test_a_prewrite_reports_a_duplicate_that_was_updated_meanwhile() -> None:
+    async def body(cluster, counts) -> None:
+        await move(cluster, [C], ORACLE)
+        refused, updater = cluster.begin(GATEWAY), cluster.begin(GATEWAY)
+        await refused.get([A])
+        updater.put(C, b"updated")
+        await updater.commit()
+        refused.put(A, b"refused")
+        refused.insert(C, b"duplicate")
+        with pytest.raises(KeyExistsError):
+            await refused.commit()
+
+    placed(body)

@@ -382,8 +382,7 @@ def evaluate_commit(
         searched = () if lookup is not None and ts <= lookup.unchanged_to else spans
         _refresh(replica, spans, low, ts, attempt, searched=zip(searched, repeat(low)))
     if existing is not None:
-        # The error tells the client that the key exists at this timestamp, which makes it a read.
-        cache.note_key(existing, ts, None)
+        note_refused(replica, keys, ts)
         raise KvError(KeyExists(existing))
     if request.deadline is not None and ts >= request.deadline:
         raise KvError(DeadlinePassed(ts))
@@ -403,6 +402,15 @@ def evaluate_commit(
         values=values,
         closed=replica.newly_closed(),
     )
+
+
+def note_refused(replica: Replica, keys: Sequence[bytes], ts: Timestamp) -> None:
+    """Record the written keys of a commit that fails with KeyExists as read.
+
+    The error tells the client that a key exists at this timestamp.  Its reads of the others must hold there too, without new versions.
+    """
+    for key in keys:
+        replica.cache.note_key(key, ts, None)
 
 
 def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> None:

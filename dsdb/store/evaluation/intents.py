@@ -41,7 +41,7 @@ from dsdb.kv.requests import BumpReply
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after
-from dsdb.storage.versions import KeyState
+from dsdb.storage.versions import KeyState, View
 from dsdb.store.evaluation.block_changes import own_rows, replaced_rows
 from dsdb.store.evaluation.evaluate import IntentConflict, require_unlocked
 from dsdb.store.replica.replica import Replica
@@ -188,10 +188,15 @@ def _key_exists_error(replica: Replica, meta: TxnMeta, read_ts: Timestamp | None
 
     The client hears KeyExists only if the key already existed at the transaction's read timestamp.  Otherwise the transaction runs again.
     """
-    if read_ts is None or since > read_ts:
+    if read_ts is None or (since > read_ts and not _existed_at(replica, key, read_ts, meta.attempt)):
         return KvError(Conflict(key, since))
     replica.cache.note_key(key, read_ts, meta.attempt)
     return KvError(KeyExists(key))
+
+
+def _existed_at(replica: Replica, key: bytes, ts: Timestamp, attempt: AttemptId) -> bool:
+    """Tell whether a key without foreign intents had a row at a timestamp.  Then a newer version is only an update."""
+    return ts >= replica.machine.state.threshold and replica.rows.get_many([key], View(ts, attempt)) != [None]
 
 
 def query(replica: Replica, request: QueryIntentsRequest) -> QueryIntentsReply:

@@ -210,21 +210,21 @@ class _Commit(msgspec.Struct, eq=False):
             raise KvError(Unavailable(f"the lease of range {home.range_id} began after the commit"))
         if (recorded := evaluate.recorded_outcome(home, meta)) is not None:
             return recorded
-        existing: tuple[Replica, bytes] | None = None
+        existing: bytes | None = None
         for part in self._written:
             self.replica = replica = part.replica
             replica.require_keys(part.keys[0], part.keys[-1])
             bound, part.newest, key = evaluate.bound_of_writes(replica, part.keys, part.asked.writes, ts, meta.attempt)
             if bound or ts <= replica.machine.state.threshold:
                 return BumpReply(max(bound, replica.machine.state.threshold))
-            existing = existing or (None if key is None else (replica, key))
+            existing = existing or key
         for part in self._parts:
             self.replica = part.replica
             self._check(part.asked, part.newest, ts)
         if existing is not None:
-            # The error tells the client that the key exists at this timestamp, which makes it a read.
-            existing[0].cache.note_key(existing[1], ts, None)
-            raise KvError(KeyExists(existing[1]))
+            for part in self._written:
+                evaluate.note_refused(part.replica, part.keys, ts)
+            raise KvError(KeyExists(existing))
         if request.deadline is not None and ts >= request.deadline:
             raise KvError(DeadlinePassed(ts))
         for part in self._parts:
