@@ -150,7 +150,9 @@ class TableRows:
 
         define: does the same by `key_of`.  It gets the uncommon cases: NULL, invalid values, long keys and buckets.
         """
-        return define if self.buckets is not None else self.key_codec.row_encoder(positions, self.prefix, KEY_BYTES_MAX, define)
+        if self.buckets is not None or isinstance(self.key_codec, _RefusingCodec):
+            return define
+        return self.key_codec.row_encoder(positions, self.prefix, KEY_BYTES_MAX, define)
 
     @cached_property
     def key(self) -> Callable[[Sequence[Datum]], bytes]:

@@ -101,8 +101,9 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
         if early:
             # They may write to any table: those for the statement before the source is read, the others after it.
             return all_reads(query.tree) == (all_reads(node.source) if all(each.is_row for each in early) else 0)
-        # All rows of VALUES are computed before the first is written, unless they call volatile functions.
-        before, table_id = node if isinstance(node.source, ValuesList) else node.source, rows_id_of(write.table)
+        # The source is read before the first row is written.  So is all that the steps of a single row read.
+        is_single = isinstance(node.source, ValuesList) and len(node.source.rows) == 1 and node.source.table is None
+        before, table_id = node if is_single else node.source, rows_id_of(write.table)
         return reads(query.tree, table_id) == reads(before, table_id)
 
     effects = query.effects

@@ -45,6 +45,15 @@ def test_rows_take_the_keys_that_others_free(db: Connection, monkeypatch: pytest
         assert sorted(db.execute(f"SELECT id FROM {table} WHERE {condition}").fetchall()) == [(id_,) for id_ in ids], condition
 
 
+def test_an_upsert_that_stores_early_does_not_read_its_own_rows(db: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(steps, "PENDING_BYTES_MAX", 0)
+    db.execute("CREATE TABLE early (id int PRIMARY KEY, n int); INSERT INTO early SELECT generate_series(1, 600), 0")
+    values = ", ".join(f"({number})" for number in range(1, 601))
+    earlier = "SELECT n FROM early e WHERE e.id = excluded.id / 9 + 1"
+    db.execute(f"INSERT INTO early (id) VALUES {values} ON CONFLICT (id) DO UPDATE SET n = ({earlier}) + 1")
+    assert db.execute("SELECT DISTINCT n FROM early").fetchall() == [(1,)]
+
+
 def test_a_kept_action_follows_the_catalogue_and_the_session(db: Connection) -> None:
     db.execute("""
         CREATE TABLE parents (id int PRIMARY KEY);
