@@ -88,7 +88,7 @@ class TxnWrites(msgspec.Struct, eq=False):
 
     def _own_locks(self) -> TxnLocks:
         if self._locks is None:
-            self._locks = TxnLocks(self._services.heartbeats, self._sender, self.attempt, self._start_ts)
+            self._locks = TxnLocks(self._services.heartbeats, self._sender, self.attempt, self._sender.now(), self._start_ts)
         return self._locks
 
     def port_error(self, error: KvError) -> PortError | SqlError:

@@ -174,10 +174,6 @@ class ReplicaKeys:
         self.records = self.prefix + b"\x11"
         self.provisional = self.prefix + b"\x12"
 
-    def outcome(self, attempt: AttemptId, first_ts: Timestamp) -> bytes:
-        """Return the key of an attempt's outcome."""
-        return self.outcomes + first_ts.to_bytes(8, "big") + attempt
-
 
 def log_prefix(range_id: RangeId) -> bytes:
     """Return the common prefix of a range's RAFT keys."""
@@ -266,7 +262,8 @@ def decode_outcome(key: bytes, value: bytes) -> tuple[AttemptId, Outcome]:
 
 def put_outcome(batch: WriteBatch, keys: ReplicaKeys, attempt: AttemptId, outcome: Outcome) -> None:
     """Write an outcome."""
-    batch.put(META, keys.outcome(attempt, outcome.first_ts), b"" if outcome.ts is None else outcome.ts.to_bytes(8, "big"))
+    key = keys.outcomes + outcome.first_ts.to_bytes(8, "big") + attempt
+    batch.put(META, key, b"" if outcome.ts is None else outcome.ts.to_bytes(8, "big"))
 
 
 def forget_outcomes(batch: WriteBatch, keys: ReplicaKeys, floor: Timestamp) -> None:

@@ -24,6 +24,7 @@ from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from functools import partial
 from itertools import filterfalse, takewhile
 
+import msgspec
 import trio
 from msgspec.structs import replace
 
@@ -216,38 +217,38 @@ class LockHeartbeats:
             log.info("some leaseholders did not answer a heartbeat or unlock; locks there expire: %s", error)
 
 
-class TxnLocks:
+class TxnLocks(msgspec.Struct, eq=False):
     """The row locks of one attempt."""
 
-    def __init__(self, heartbeats: LockHeartbeats, sender: Sender, attempt: AttemptId, start_ts: Timestamp | None) -> None:
-        self.attempt = attempt
-        self._heartbeats = heartbeats
-        self._sender = sender
-        self.began = sender.now()
-        self.start_ts = start_ts
-        """Start of the transaction.  The first lock sets it, and later attempts inherit it."""
-        self.keys: list[bytes] = []
-        """For each range in which the attempt may hold locks, the lowest key."""
-        self._noted: list[set[bytes]] = []
-        """For each of these ranges, the first PASSED_KEYS_MAX keys or more.  They lead to the locks after a split."""
-        self.is_large = False
-        """It has asked for more locks in a range than it has noted."""
-        self.final_ts: Timestamp | None = None
-        """Under REPEATABLE READ, the snapshot once the client has seen it.  A lock on a newer row ends the transaction then."""
-        self.savepoint = 0
-        """The latest savepoint after which a lock was requested."""
-        self.has_weaker = False
-        """Some lock is weaker than UPDATE."""
-        self._unlocking: list[trio.Event] = []
-        """Releases that may be under way.  One that arrived after a new lock would undo it."""
-        self._strong: set[tuple[bytes, bytes]] = set()
-        """Bounds of the ranges in which it may have a lock above KEY SHARE."""
-        self.has_laid = False
-        """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
-        self.granted: dict[bytes, int] = {}
-        """The strengths of some keys that it has locked, and not released since."""
-        self._is_contended = False
-        """A round over several ranges has failed, so the attempt asks one range at a time from now on."""
+    _heartbeats: LockHeartbeats
+    _sender: Sender
+    attempt: AttemptId
+    began: float
+    """By this node's clock."""
+    start_ts: Timestamp | None
+    """Start of the transaction.  The first lock sets it, and later attempts inherit it."""
+    keys: list[bytes] = []
+    """For each range in which the attempt may hold locks, the lowest key."""
+    _noted: list[set[bytes]] = []
+    """For each of these ranges, the first PASSED_KEYS_MAX keys or more.  They lead to the locks after a split."""
+    is_large: bool = False
+    """It has asked for more locks in a range than it has noted."""
+    final_ts: Timestamp | None = None
+    """Under REPEATABLE READ, the snapshot once the client has seen it.  A lock on a newer row ends the transaction then."""
+    savepoint: int = 0
+    """The latest savepoint after which a lock was requested."""
+    has_weaker: bool = False
+    """Some lock is weaker than UPDATE."""
+    _unlocking: list[trio.Event] = []
+    """Releases that may be under way.  One that arrived after a new lock would undo it."""
+    _strong: set[tuple[bytes, bytes]] = set()
+    """Bounds of the ranges in which it may have a lock above KEY SHARE."""
+    has_laid: bool = False
+    """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
+    granted: dict[bytes, int] = {}
+    """The strengths of some keys that it has locked, and not released since."""
+    _is_contended: bool = False
+    """A round over several ranges has failed, so the attempt asks one range at a time from now on."""
 
     @property
     def holds_any(self) -> bool:
