@@ -11,6 +11,7 @@ Invariants:
 """
 
 from collections.abc import Mapping, Sequence
+from typing import TypeAlias
 
 import msgspec
 import trio
@@ -44,6 +45,8 @@ TRIES_MAX = 2
 _OF_TRANSACTION = BelowThreshold | Conflict | DeadlinePassed | IntentInTheWay | KeyExists | LockNotAvailable
 """Errors that any other way to commit would give too."""
 
+_Groups: TypeAlias = Sequence[tuple[CachedRange | None, Sequence[bytes]]]
+
 
 class NodeCommit(msgspec.Struct, eq=False):
     """The commit of one attempt at one node."""
@@ -71,9 +74,9 @@ class NodeCommit(msgspec.Struct, eq=False):
         parts, router, unchanged = self._parts, self._sender.router, checks.keys
         parts[self._home] = CommitPart(self._home.desc.range_id)
         present = dict(checks.needed_present()) if checks.present else {}
-        groups: Sequence[tuple[CachedRange | None, Sequence[bytes]]] = self._groups
+        groups: _Groups = self._groups
         if others := sorted((unchanged.keys() | present.keys()).difference(writes)):
-            groups = [*groups, *(router.cached_groups(others) or [(None, others)])]
+            groups = [*groups, *self._grouped(others)]
         for entry, keys in groups:
             if (part := self._part_at(entry)) is None:
                 self._far = far = self._far or Checks()
@@ -94,11 +97,16 @@ class NodeCommit(msgspec.Struct, eq=False):
             else:
                 self._far = far = self._far or Checks()
                 far.spans[span] = check
-        for entry, keys in (router.cached_groups(locked) or [(None, locked)]) if locked else ():
+        for entry, keys in self._grouped(locked) if locked else ():
             if entry is not None and entry in parts:
                 parts[entry] = replace(parts[entry], last_locked=keys[-1])
             else:
                 self.unreleased += keys
+
+    def _grouped(self, keys: Sequence[bytes]) -> _Groups:
+        """Group keys by their ranges.  If one of these is not cached, all keys form one group without a range."""
+        groups: _Groups | None = self._sender.router.cached_groups(keys)
+        return groups or [(None, keys)]
 
     def _part_at(self, entry: CachedRange | None) -> CommitPart | None:
         """Return the part of the request for a range; None if another node leads it."""
