@@ -327,6 +327,7 @@ def test_a_table_is_written_again_although_others_never_stop_writing(change: str
         async def write() -> None:
             while not is_over:
                 await writers.write(0)
+                await trio.lowlevel.checkpoint()  # the statements of a local database never wait
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(write)
