@@ -245,6 +245,10 @@ class Blocks:
     def versions(self, entry: BlockEntry) -> npt.NDArray[np.uint64]:
         """Return the timestamps of the current rows."""
         if entry.min_ts == entry.max_ts:
+            # No read needs these chunks, but a check must find their damage before a Raft snapshot does.
+            for run in entry.each_run if self._checks_sums else ():
+                if VERSIONS_SLOT in run.chunks:
+                    self._read(run, [VERSIONS_SLOT])
             return np.full(entry.rows, entry.max_ts, np.uint64)
         return self._numbers(entry, VERSIONS_SLOT)
 
