@@ -1,6 +1,7 @@
 """A cluster of three node processes whose network links can be cut, with helpers to query it and wait for it."""
 
 import contextlib
+import os
 import random
 import socket
 import threading
@@ -86,11 +87,20 @@ def wait_until(condition: Callable[[], bool], *, timeout_s: float = PATIENCE_S) 
         threading.Event().wait(0.05)
 
 
+_given_ports: set[int] = set()
+"""Their users may not have bound them yet."""
+
+
 def free_ports(count: int) -> int:
     """Return the first of consecutive free ports.  They are below those that the kernel hands out, so they stay free over a restart."""
+    # Each worker of pytest has its own part.
+    least = 25_000 + 1_750 * (int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 4)
     while True:
-        first = random.SystemRandom().randrange(25_000, 32_000)
+        first = random.SystemRandom().randrange(least, least + 1_700)
+        if not _given_ports.isdisjoint(ports := range(first, first + count)):
+            continue
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
-            for port in range(first, first + count):
+            for port in ports:
                 stack.enter_context(socket.socket()).bind(("127.0.0.1", port))
+            _given_ports.update(ports)
             return first

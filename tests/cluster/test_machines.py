@@ -223,7 +223,7 @@ def test_three_machines_with_one_command_never_share_a_range_and_survive_the_los
 
 @pytest.mark.parametrize("has_tls", [False, True])
 def test_probes_are_answered_for_all_processes_and_through_a_restart(machines: Machines, tmp_path: Path, has_tls: bool) -> None:
-    certs, address = tmp_path / "certs", f"127.0.0.1:{free_ports(1)}"
+    certs, address = tmp_path / "certs", f"127.0.0.1:{free_ports(2)}"
     Authority.create(tmp_path / "ca", Validity(1)).create_node(certs, ["127.0.0.1"], Validity(1))
     context = ssl.create_default_context(cafile=certs / "ca.crt")
     machine = machines("m", "--processes", "2", "--http", address, *(("--certs-dir", str(certs)) if has_tls else ()), http=True).start()
