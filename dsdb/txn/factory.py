@@ -15,12 +15,9 @@ from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.notifications.sending import Announcement, NotificationSender
 from dsdb.txn.sampling import TxnSampler
-from dsdb.txn.sender import BUDGET_S, Sender
+from dsdb.txn.sender import BUDGET_S, RETRY_BUDGET_MIN_S, Sender
 from dsdb.txn.transaction import KvTransaction
 from dsdb.txn.writes import TxnServices
-
-RETRY_BUDGET_MIN_S = 5.0
-"""Least budget of a repeated attempt, however long earlier ones took.  It exceeds the time of any fail-over."""
 
 
 class AttemptIds:

@@ -21,6 +21,7 @@ from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, lost_error, unknown_outcome
+from dsdb.txn.sender import Sender
 
 ROUNDS_MAX = 20
 """Timestamps at which a commit is tried before the transaction must run again.  Readers may push it above each of them."""
@@ -29,13 +30,12 @@ ROUNDS_MAX = 20
 class FlushedCommit:
     """The commit of one attempt.  `plan` has its reads, and no writes."""
 
-    def __init__(self, flushed: FlushedWrites, counters: TxnCounters, plan: CommitPlan, room: int = 0) -> None:
+    def __init__(self, flushed: FlushedWrites, counters: TxnCounters, plan: CommitPlan, sender: Sender) -> None:
         self._flushed = flushed
         self._counters = counters
         self._plan = plan
-        self._sender = flushed.sender()
+        self._sender = sender
         """One sender for the whole commit, so that the abort does not repeat the full wait of a refresh that got no answer."""
-        self._sender.room = room
         self._may_be_committed = False
         """A request to commit the record got no answer."""
 

@@ -30,6 +30,8 @@ BUDGET_S = 10.0
 """Total time that a transaction waits for ranges and the oracle that do not answer."""
 BUDGET_MIN_S = 1.0
 """Each call may take so long without spending the budget: this is work, not waiting."""
+RETRY_BUDGET_MIN_S = 5.0
+"""Least budget of a repeated attempt or of a flushed commit, however long earlier calls took.  It exceeds the time of any fail-over."""
 FEW_ITEMS = 64
 """Requests for so few keys or spans all begin at once, without tasks: they take this node's own store less than a millisecond."""
 CUTS_MAX = 10
@@ -205,6 +207,12 @@ class Sender:
             return found
 
         return run
+
+    def for_commit(self) -> "Sender":
+        """Return a sender for the commit of flushed writes.  It has the budget that is left, but enough for a fail-over."""
+        sender = Sender(self.router, self.oracle, max(min(self.budget_s + self.now() - self._called_at, BUDGET_S), RETRY_BUDGET_MIN_S))
+        sender.room = self.room
+        return sender
 
     def _begin(self, began: float | None = None) -> float:
         """Start a call, and return the time.  began: of a call that is under way already."""

@@ -465,8 +465,12 @@ class TxnLocks(msgspec.Struct, eq=False):
 
         while True:
             try:
-                # Do not use the sender: a wait for another transaction must not cost budget, which is for ranges that do not answer.
-                return await router.send(key, make, deadline_s=deadline_s, first=first)
+                # A wait for another transaction must not cost budget, which is for ranges that do not answer.  So only the rest counts.
+                due = self._sender.now() + WAIT_S
+                reply = await router.send(key, make, deadline_s=deadline_s, first=first)
+                if self._sender.now() > due:
+                    self._sender.count_wait(due)
+                return reply
             except KvError as error:
                 if not isinstance(error.detail, LockNotAvailable):
                     raise
