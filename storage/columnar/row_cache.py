@@ -16,18 +16,19 @@ Invariants:
 Not here: block intents, which the engine does not show; the lease and the latches, which a read checks first.  For the event loop only.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import repeat, starmap
 
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.format.directory_entry import first_key_of
-from dsdb.storage.engine.batch import Change, RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
-from dsdb.storage.versions import DELTA, INTENT, INTENT_SUFFIX, SUFFIX_BYTES, TOMBSTONE, VALUE, Newest, decode_intent
+from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, TOMBSTONE, VALUE, Newest, decode_intent
 
 BUDGET_PART = 8
 """The rows take at most one in so many bytes of the column cache.  They must not push out their pages, which cost more to load."""
@@ -38,7 +39,7 @@ _ENTRY_BYTES, _INTENT_BYTES = 220, 400
 """Memory of an entry, and of an intent, beside keys and values."""
 _PREFIX_BYTES = 7
 """The keys of an index share so many bytes, which tell it from other indexes if ids are small."""
-_DELETE, _DELETE_RANGE, _INDEX = Change.DELETE, Change.DELETE_RANGE, Family.INDEX
+_INDEX = Family.INDEX
 
 
 class RowCache:
@@ -96,6 +97,9 @@ class RowCache:
                 self._prefixes.add(key[:_PREFIX_BYTES])
         self._recent |= kept
         self.size_bytes += _size_bytes(kept)
+        self._evict()
+
+    def _evict(self) -> None:
         while self.size_bytes > self._bytes_max:
             if not self._older:
                 self._recent, self._older = {}, self._recent
@@ -108,28 +112,39 @@ class RowCache:
         """Follow a batch that the engine has just written."""
         if batch.only_moves or not self.size_bytes:
             return
-        before: dict[bytes, Newest] = {}
-        after: dict[bytes, Newest] = {}
-        for change, family, key, stored in batch.changes:
-            if family is DELTA and change is not _DELETE_RANGE:
-                user_key = key[:-SUFFIX_BYTES]
-                if state := self._recent.pop(user_key, None) or self._older.pop(user_key, None):
-                    before[user_key] = state
-                if (state := state or after.pop(user_key, None)) and (state := _changed(state, change, key[-SUFFIX_BYTES:], stored)):
-                    after[user_key] = state
-            elif (family is DELTA or family is _INDEX) and self._may_have(change, key, stored):
-                self._clear()
-                return
-        if before:
-            self.size_bytes -= _size_bytes(before)
-            self._keep(after)
+        if (batch.spans or _INDEX in batch.puts) and any(starmap(self._may_have, _spans_of(batch))):
+            self._clear()
+            return
+        size_bytes = self.size_bytes
+        if DELTA in batch.deleted:
+            self._follow(zip(batch.deleted[DELTA], repeat(b"")))
+        if DELTA in batch.puts:
+            self._follow(batch.puts[DELTA].items())
+        if self.size_bytes != size_bytes:
+            self._evict()
 
-    def _may_have(self, change: Change, key: bytes, stored: bytes) -> bool:
-        """Tell whether a deleted span, or a new or deleted block, may concern a cached key."""
-        if change is _DELETE_RANGE:
-            first, last = key, stored
-        else:
-            first, last = index_span_of(key).start if change is _DELETE else first_key_of(stored), key
+    def _follow(self, changes: Iterable[tuple[bytes, bytes]]) -> None:
+        """Update the cached keys among changed entries of the delta, or drop them if only a read can tell.  Deleted entries are empty."""
+        recent, older = self._recent, self._older
+        for engine_key, stored in changes:
+            key = engine_key[:-SUFFIX_BYTES]
+            entries = older if key in older else recent
+            if key not in entries:
+                continue
+            state, ts = entries[key], Timestamp(MAX_TIMESTAMP - int.from_bytes(engine_key[-SUFFIX_BYTES:]))
+            if ts < state.ts:
+                continue
+            if ts != MAX_TIMESTAMP and stored[:1] == VALUE and len(stored) <= VALUE_BYTES_MAX:
+                entries[key] = Newest(ts, stored[1:], state.intent)
+                self.size_bytes += len(stored) - 1 - len(state.value or b"")
+                continue
+            self.size_bytes -= _size_bytes({key: entries.pop(key)})
+            if (changed := _changed(state, ts, stored)) is not None:
+                entries[key] = changed
+                self.size_bytes += _size_bytes({key: changed})
+
+    def _may_have(self, first: bytes, last: bytes) -> bool:
+        """Tell whether a cached key may lie between two keys."""
         # A bound of the delta may end with a timestamp, and then lies above its key.
         return any(first[: len(prefix)] <= prefix <= last for prefix in self._prefixes)
 
@@ -138,21 +153,26 @@ class RowCache:
         self._column_cache.lend(0)
 
 
-def _changed(state: Newest, change: Change, suffix: bytes, stored: bytes) -> Newest | None:
-    """Return the state of a key after one of its entries in the delta was written or deleted; None if only a read can tell."""
-    if suffix == INTENT_SUFFIX:
-        if change is _DELETE:
-            return Newest(state.ts, state.value)
-        try:
-            return Newest(state.ts, state.value, decode_intent(stored)) if stored[:1] == INTENT else None
-        except CorruptionError:
-            return None
-    ts = Timestamp(MAX_TIMESTAMP - int.from_bytes(suffix, "big"))
-    if ts < state.ts:
-        return state
-    if stored[:1] == VALUE:
-        return Newest(ts, stored[1:], state.intent)
-    return Newest(ts, None, state.intent) if stored == TOMBSTONE else None
+def _spans_of(batch: RecordedBatch) -> list[tuple[bytes, bytes]]:
+    """Return the bounds of the spans that a batch deletes, and of its new and deleted blocks."""
+    return [
+        *[(start, end) for family, start, end in batch.spans if family is DELTA or family is _INDEX],
+        *[(index_span_of(key).start, key) for key in batch.deleted.get(_INDEX, ())],
+        *[(first_key_of(entry), key) for key, entry in batch.puts.get(_INDEX, {}).items()],
+    ]
+
+
+def _changed(state: Newest, ts: Timestamp, stored: bytes) -> Newest | None:
+    """Return the state of a key after a tombstone, or a change of its intent; None after anything else."""
+    if ts != MAX_TIMESTAMP:
+        return Newest(ts, None, state.intent) if stored == TOMBSTONE else None
+    if stored[:1] != INTENT:
+        return None if stored else Newest(state.ts, state.value)
+    try:
+        intent = decode_intent(stored)
+    except CorruptionError:
+        return None
+    return None if intent.sequence else Newest(state.ts, state.value, intent)
 
 
 def _size_bytes(states: Mapping[bytes, Newest]) -> int:

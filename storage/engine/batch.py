@@ -1,71 +1,61 @@
-"""The write batch of both engines: a list of changes, which the engine receives when the batch is written.
+"""The write batch of both engines: the net effect of its calls, by family, which the engine receives when the batch is written.
+
+An engine removes `spans`, then removes `deleted`, and then sets `puts`.  That equals making the changes in the order of the calls, because
+a removal also takes earlier puts out of the batch.  So a key that changes often is written once, and a cache visits only its own families.
 
 A batch of rocksdict is used up even if the write fails.  This one can be written again after a write stall.
 
 Invariants:
-- Changes apply in the order of the calls, so the last change of a key wins.
+- The last change of a key wins.
 - A batch that was written is never written again.
 """
 
-import enum
+from collections import defaultdict
 from collections.abc import Sequence
-from itertools import repeat
-from typing import TypeAlias
+from functools import partial
 
 import msgspec
 
 from dsdb.storage.engine.port import Family, Freed, WriteBatch
 
 
-class Change(enum.Enum):
-    """The kind of a change.  Each member says what the two byte strings of its record are."""
-
-    PUT = "put"
-    """key, value"""
-    DELETE = "delete"
-    """key, empty"""
-    DELETE_RANGE = "delete_range"
-    """start, end"""
-
-
-ChangeRecord: TypeAlias = tuple[Change, Family, bytes, bytes]
-
-# Global names, because a look-up of an Enum member costs as much as the append.
-_PUT, _DELETE, _DELETE_RANGE = Change.PUT, Change.DELETE, Change.DELETE_RANGE
-
-
 class RecordedBatch(msgspec.Struct, eq=False):
     """Implements `port.WriteBatch`."""
 
-    changes: list[ChangeRecord] = []
-    """In the order of the calls."""
+    spans: tuple[tuple[Family, bytes, bytes], ...] = ()
+    """Family, start and end of each removed span."""
+    deleted: defaultdict[Family, list[bytes]] = msgspec.field(default_factory=partial(defaultdict, list))
+    puts: defaultdict[Family, dict[bytes, bytes]] = msgspec.field(default_factory=partial(defaultdict, dict))
+    """Has an entry for each family that the batch changes in any way, so others read it with `get`."""
     freed: tuple[Freed, ...] = ()
     """The calls of `note_freed`."""
     is_written: bool = False
     """Set by the engine when the batch is visible."""
     only_moves: bool = False
     size_bytes: int = 0
-    """Bytes of all keys and values."""
+    """Bytes of all keys and values, also of replaced ones."""
 
     def put(self, family: Family, key: bytes, value: bytes) -> None:
         """Set a key."""
-        self.changes.append((_PUT, family, key, value))
+        self.puts[family][key] = value
         self.size_bytes += len(key) + len(value)
 
     def put_many(self, family: Family, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
         """Set keys."""
-        self.changes += zip(repeat(_PUT), repeat(family), keys, values)
+        self.puts[family].update(zip(keys, values))
         self.size_bytes += sum(map(len, keys)) + sum(map(len, values))
 
     def delete(self, family: Family, key: bytes) -> None:
         """Remove a key, if it exists."""
-        self.changes.append((_DELETE, family, key, b""))
+        self.puts[family].pop(key, None)
+        self.deleted[family].append(key)
         self.size_bytes += len(key)
 
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
         """Remove all keys of [start, end)."""
         if start < end:
-            self.changes.append((_DELETE_RANGE, family, start, end))
+            self.puts[family] = {key: value for key, value in self.puts[family].items() if not start <= key < end}
+            self.spans += ((family, start, end),)
             self.size_bytes += len(start) + len(end)
 
     def note_freed(self, family: Family, start: bytes, end: bytes, size_bytes: int) -> None:
@@ -75,15 +65,15 @@ class RecordedBatch(msgspec.Struct, eq=False):
 
     def copy_to(self, batch: WriteBatch) -> None:
         """Add all changes to another batch."""
-        for kind, family, key, value in self.changes:
-            if kind == _PUT:
-                batch.put(family, key, value)
-            elif kind == _DELETE:
+        for span in self.spans:
+            batch.delete_range(*span)
+        for family, keys in self.deleted.items():
+            for key in keys:
                 batch.delete(family, key)
-            else:
-                batch.delete_range(family, key, value)
+        for family, values in self.puts.items():
+            batch.put_many(family, list(values), list(values.values()))
         for freed in self.freed:
             batch.note_freed(*freed)
 
     def __len__(self) -> int:
-        return len(self.changes)
+        return sum(map(len, self.puts.values())) + sum(map(len, self.deleted.values())) + len(self.spans)

@@ -16,7 +16,7 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
-from dsdb.storage.engine.batch import Change, RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import (
     SCAN_CHUNK_BYTES,
     SCAN_CHUNK_ROWS,
@@ -28,8 +28,6 @@ from dsdb.storage.engine.port import (
     WriteObserver,
 )
 from dsdb.storage.errors import StorageError
-
-_PUT, _DELETE = Change.PUT, Change.DELETE
 
 INSERTED_RUNS_MAX = 64
 """Up to this number of runs of adjacent new keys are inserted one by one.  The rest are appended and sorted, which compares all keys."""
@@ -253,16 +251,16 @@ class MemoryEngine(_MemoryReader):
     def _apply(self, batch: RecordedBatch) -> list[tuple[Family, bytes, bytes | None]]:
         """Apply the changes of a batch.  Returns the old values, in the order of the changes."""
         overwritten: list[tuple[Family, bytes, bytes | None]] = []
-        for change, family, key, value in batch.changes:
+        for family, start, end in batch.spans:
+            overwritten += [(family, doomed, before) for doomed, before in self._families[family].delete_between(start, end)]
+        for family, values in batch.puts.items():
             data = self._families[family]
-            if change is _PUT:
-                overwritten.append((family, key, data.values.get(key)))
-                data.put(key, value)
-            elif change is _DELETE:
+            for key in batch.deleted.get(family, ()):
                 overwritten.append((family, key, data.values.get(key)))
                 data.delete(key)
-            else:
-                overwritten += [(family, doomed, before) for doomed, before in data.delete_between(key, value)]
+            for key, value in values.items():
+                overwritten.append((family, key, data.values.get(key)))
+                data.put(key, value)
         return overwritten
 
     def sync(self) -> None:

@@ -23,7 +23,6 @@ import sys
 import threading
 import weakref
 from collections.abc import Iterator, Sequence
-from operator import itemgetter
 from pathlib import Path
 from typing import Final, cast
 
@@ -33,7 +32,9 @@ from rocksdict import Rdict
 if sys.platform != "win32":
     import fcntl
 
-from dsdb.storage.engine.batch import Change, RecordedBatch
+from itertools import repeat
+
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
@@ -53,10 +54,8 @@ from dsdb.storage.errors import (
 CACHE_BYTES_DEFAULT = 64 << 20
 WRITE_BUFFER_BYTES_DEFAULT = 32 << 20
 
-_PUT, _DELETE = Change.PUT, Change.DELETE
 _FAMILIES: Final = tuple(Family)
 _WITHOUT_ROWS = frozenset({Family.META, Family.RAFT})
-_family_of = itemgetter(1)
 
 _open_engines: "weakref.WeakValueDictionary[tuple[int, int], RocksEngine]" = weakref.WeakValueDictionary()
 """The open engines of this process, by device and inode of their directories."""
@@ -311,28 +310,25 @@ class RocksEngine:
             except DiskFullError as error:
                 self._note_full(error)
                 raise
-        handles, families = self._handles, set(map(_family_of, batch.changes))
-        has_rows, rocks_batch = not families <= _WITHOUT_ROWS, rocksdict.WriteBatch(raw_mode=True)
-        put = rocks_batch.put
-        for change, family, key, value in batch.changes:
-            if change is _PUT:
-                put(key, value, handles[family])
-            elif change is _DELETE:
-                rocks_batch.delete(key, handles[family])
-            else:
-                rocks_batch.delete_range(key, value, handles[family])
+        handles, families, rocks_batch = self._handles, batch.puts, rocksdict.WriteBatch(raw_mode=True)
+        for family, start, end in batch.spans:
+            rocks_batch.delete_range(start, end, handles[family])
+        # These calls return None, so `any` makes them all.
+        for family, keys in batch.deleted.items():
+            any(map(rocks_batch.delete, keys, repeat(handles[family])))
+        for family, values in families.items():
+            any(map(rocks_batch.put, values, values.values(), repeat(handles[family])))
+        has_rows = not _WITHOUT_ROWS.issuperset(families)
         try:
             with self._write_lock:
                 state = self._current
                 # A state keeps iterators of rows only, so it outlasts other writes unless a snapshot needs it.
-                is_ending = has_rows or state.open_snapshots > 0
+                following = state.end(families) if has_rows or state.open_snapshots else state
                 try:
-                    if is_ending:
-                        state.end(families)
                     database.write(rocks_batch, self._write_options)
                 finally:
                     # Also after a failed write: the old state may be frozen, and pooled iterators are cheap to replace.
-                    self._current = state.following(families) if is_ending else state
+                    self._current = following
         except Exception as error:  # rocksdict raises bare Exception
             failure = classify(error)
             if isinstance(failure, WriteStallError):

@@ -9,7 +9,7 @@ Not here: the steps of an iterator (`rocksdb_reads`).
 
 import threading
 from bisect import bisect_left
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from operator import itemgetter
 from typing import Literal, TypeAlias, TypeVar
 
@@ -123,17 +123,14 @@ class State(msgspec.Struct, eq=False):
     _idle_probes: list[rocksdict.RdictIter] = []
     """The same for `empty_until` in DELTA."""
 
-    def end(self, written: Collection[Family]) -> None:
-        """Prepare for a write to some families: create the iterators of open snapshots.  The caller holds the write lock."""
-        for family, gaps in self._gaps.items():
-            if family in written:
-                gaps.close()
+    def end(self, written: Container[Family]) -> "State":
+        """Create the iterators of open snapshots before a write, and return the state after it.  The caller holds the write lock."""
         if self.open_snapshots:
             self._frozen = {family: source.iter(TOTAL_ORDER) for family, source in self._families.items()}
-
-    def following(self, written: Collection[Family]) -> "State":
-        """Return the state after that write."""
-        gaps = {family: KnownGaps() if family in written else gaps for family, gaps in self._gaps.items()}
+        gaps = self._gaps.copy()
+        for family in filter(written.__contains__, self._gaps):
+            gaps[family].close()
+            gaps[family] = KnownGaps()
         return State(self._families, self._write_lock, gaps)
 
     def drop_idle(self) -> None:

@@ -6,6 +6,7 @@ The simulator finds `MUTANTS` too, with `queue_clients`: `make mutants`.
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from dsdb.storage.columnar.caches.dead_spans import DeadSpans, KnownDeadSpans
 from dsdb.storage.columnar.scans import regions, skipping
@@ -28,9 +29,8 @@ def intents_cut_no_dead_span(patch: pytest.MonkeyPatch) -> None:
     note_write = DeadSpans.note_write
 
     def without_intents(self: DeadSpans, batch: RecordedBatch) -> None:
-        rest = RecordedBatch()
-        rest.changes = [each for each in batch.changes if each[1] is not Family.DELTA or each[3][:1] != INTENT]
-        note_write(self, batch if len(rest) == len(batch) else rest)
+        versions = {key: stored for key, stored in batch.puts.get(Family.DELTA, {}).items() if stored[:1] != INTENT}
+        note_write(self, replace(batch, puts=batch.puts | {Family.DELTA: versions}))
 
     patch.setattr(DeadSpans, "note_write", without_intents)
 

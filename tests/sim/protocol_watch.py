@@ -23,7 +23,7 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.row_cache import RowCache
-from dsdb.storage.engine.batch import Change, RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.versions import DELTA, user_key_of
 from dsdb.store.concurrency.latches import Latches
@@ -161,7 +161,7 @@ class Watch:
         def note_write(cache: RowCache, batch: RecordedBatch) -> None:
             original(cache, batch)
             # An intent that stays cached keeps its readers busy, so the time of the next check might never come.
-            deleted = [user_key_of(key) for change, family, key, _ in batch.changes if change is Change.DELETE and family is DELTA][:1]
+            deleted = [user_key_of(key) for key in batch.deleted.get(DELTA, ())[:1]]
             if any(cache.peek(deleted)):
                 self._compare_rows(cache, deleted)
 

@@ -11,7 +11,7 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-from dsdb.storage.engine.batch import Change, RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.memory import MemoryEngine, MemorySnapshot
 from dsdb.storage.engine.port import Family, KeysAndValues, WriteBatch
 from dsdb.storage.errors import CorruptionError
@@ -34,11 +34,10 @@ class _Rot:
                 raise CorruptionError(f"the checksum of {key.hex()} is wrong")
 
     def written(self, batch: RecordedBatch) -> None:
-        for change, family, key, value in batch.changes if self.places else ():
-            if change in (Change.PUT, Change.DELETE):
+        for family, key in list(self.places):
+            is_in_span = any(each is family and start <= key < end for each, start, end in batch.spans)
+            if is_in_span or key in batch.puts.get(family, ()) or key in batch.deleted.get(family, ()):
                 self.places.discard((family, key))
-            else:
-                self.places -= {(place, bad) for place, bad in self.places if place is family and key <= bad < value}
 
 
 class _RottingReader:

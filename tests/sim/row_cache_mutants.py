@@ -4,47 +4,42 @@ from collections.abc import Callable
 
 import pytest
 
+from dsdb.storage.columnar import row_cache
 from dsdb.storage.columnar.row_cache import RowCache
-from dsdb.storage.engine.batch import Change, ChangeRecord, RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.versions import INTENT_SUFFIX
 from tests.sim.protocol_mutants import Mutant
 
 
-def _ignore(patch: pytest.MonkeyPatch, is_ignored: Callable[[ChangeRecord], bool]) -> None:
-    note_write = RowCache.note_write
-
-    def without(self: RowCache, batch: RecordedBatch) -> None:
-        rest = RecordedBatch()
-        rest.changes, rest.only_moves = [each for each in batch.changes if not is_ignored(each)], batch.only_moves
-        note_write(self, rest)
-
-    patch.setattr(RowCache, "note_write", without)
+def _ignore(patch: pytest.MonkeyPatch, is_ignored: Callable[[bytes, bytes], bool]) -> None:
+    follow = RowCache._follow
+    patch.setattr(RowCache, "_follow", lambda self, changes: follow(self, [each for each in changes if not is_ignored(*each)]))
 
 
 def cached_rows_miss_versions(patch: pytest.MonkeyPatch) -> None:
     """A commit or a resolution leaves the old version in the row cache."""
-    _ignore(patch, lambda change: change[:2] == (Change.PUT, Family.DELTA) and not change[2].endswith(INTENT_SUFFIX))
+    _ignore(patch, lambda key, stored: bool(stored) and not key.endswith(INTENT_SUFFIX))
 
 
 def cached_rows_miss_intents(patch: pytest.MonkeyPatch) -> None:
     """The row cache hides an intent that is laid on one of its keys."""
-    _ignore(patch, lambda change: change[:2] == (Change.PUT, Family.DELTA) and change[2].endswith(INTENT_SUFFIX))
+    _ignore(patch, lambda key, stored: bool(stored) and key.endswith(INTENT_SUFFIX))
 
 
 def cached_rows_keep_resolved_intents(patch: pytest.MonkeyPatch) -> None:
     """An intent stays in the row cache after its resolution."""
-    _ignore(patch, lambda change: change[:2] == (Change.DELETE, Family.DELTA))
+    _ignore(patch, lambda key, stored: not stored)
 
 
 def cached_rows_miss_blocks(patch: pytest.MonkeyPatch) -> None:
     """The rows of a bulk load or a bulk change do not replace those in the row cache."""
-    _ignore(patch, lambda change: change[1] is Family.INDEX)
+    patch.setattr(row_cache, "_spans_of", lambda batch: [(start, end) for family, start, end in batch.spans if family is Family.DELTA])
 
 
 def cached_rows_outlive_their_span(patch: pytest.MonkeyPatch) -> None:
     """Rows stay cached when their span is cleared, or replaced by a Raft snapshot, so they hide what the replica has missed."""
-    patch.setattr(RowCache, "_may_have", lambda self, change, key, stored: False)
+    patch.setattr(RowCache, "_may_have", lambda self, first, last: False)
 
 
 def only_recent_rows_follow_writes(patch: pytest.MonkeyPatch) -> None:

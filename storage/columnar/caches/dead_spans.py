@@ -27,11 +27,11 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.storage.columnar.format.directory_entry import first_key_of
-from dsdb.storage.engine.batch import Change, RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.storage.versions import DELTA, SUFFIX_BYTES
+from dsdb.storage.versions import DELTA, SUFFIX_BYTES, user_key_of
 
 SKIPPED_MIN = 32
 """Default of `DeadSpans.skipped_min`."""
@@ -44,7 +44,7 @@ SAMPLES_MAX = 1 << 16
 RECENT_KEYS_MAX = 1 << 14
 """Written keys that are remembered.  A reader of an engine snapshot that has missed more adds no span."""
 
-_PUT, _DELETE_RANGE, _INDEX = Change.PUT, Change.DELETE_RANGE, Family.INDEX
+_INDEX = Family.INDEX
 _start_of, _end_of = attrgetter("start"), attrgetter("end")
 
 
@@ -129,19 +129,17 @@ class DeadSpans:
         """Forget the keys that a batch writes."""
         if batch.only_moves:
             return
-        keys: list[bytes] = []
-        for change, family, key, value in batch.changes:
+        for family, start, end in batch.spans:
             if family is DELTA:
-                if change is _PUT:
-                    keys.append(key[:-SUFFIX_BYTES])
-                elif change is _DELETE_RANGE:
-                    # Its bounds may have timestamps at their ends.  Without one, the start is lower.
-                    self._forget(key[:-SUFFIX_BYTES], value)
-            elif family is _INDEX and change is _PUT:
-                self._note_block(key, value)
-        if keys:
-            self._recent.extend(keys)
-            self.written += len(keys)
+                # Its bounds may have timestamps at their ends.  Without one, the start is lower.
+                self._forget(start[:-SUFFIX_BYTES], end)
+        if _INDEX in batch.puts:
+            for last_key, entry in batch.puts[_INDEX].items():
+                self._note_block(last_key, entry)
+        keys = list(map(user_key_of, batch.puts.get(DELTA, ())))
+        self._recent += keys
+        self.written += len(keys)
+        if self._spans:
             self._cut_keys(keys)
 
     def _note_block(self, last_key: bytes, entry: bytes) -> None:
@@ -162,7 +160,7 @@ class DeadSpans:
 
     def _cut_keys(self, keys: Sequence[bytes]) -> None:
         shared = spans = self._spans
-        for key in keys if spans else ():
+        for key in keys:
             at = bisect_right(spans, key, key=_end_of)
             if at < len(spans) and spans[at].start <= key:
                 if spans is shared:

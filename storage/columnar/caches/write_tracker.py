@@ -15,18 +15,20 @@ For the event loop only.
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator
+from itertools import repeat
 
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, first_key_of
-from dsdb.storage.engine.batch import Change, RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
-from dsdb.storage.versions import SUFFIX_BYTES, user_key_of
+from dsdb.storage.versions import DELTA, SUFFIX_BYTES, user_key_of
 
 SEGMENTS_MAX = 1 << 16
 """Known segments; beyond that the tracker forgets all."""
 _FORGOTTEN = 1 << 62
 """Write number of a forgotten segment: it would not learn of further writes."""
-_TRACKED = (Family.DELTA, Family.INDEX)
+_INDEX = Family.INDEX
+_TRACKED = (DELTA, _INDEX)
 """Other families change only together with the directory of blocks (INDEX)."""
 
 
@@ -69,25 +71,21 @@ class WriteTracker:
         number = self.number = self.number + 1
         if not self._ends:
             return
-        segment: Segment | None = None
-        for change, family, key, value in batch.changes:
-            if family not in _TRACKED:
-                continue
-            if change is Change.DELETE_RANGE:
+        for family, start, end in batch.spans:
+            if family in _TRACKED:
                 # The bounds are stored keys, perhaps with a timestamp at the end.  Without it they are lower and cover more.
-                self._note_between(key[:-SUFFIX_BYTES], value, number)
-                continue
-            if family is Family.INDEX and change is Change.PUT:
+                self._note_between(start[:-SUFFIX_BYTES], end, number)
+        keys = [*map(user_key_of, batch.puts.get(DELTA, ())), *map(user_key_of, batch.deleted.get(DELTA, ()))]
+        if _INDEX in batch.puts:
+            keys += batch.deleted.get(_INDEX, ())
+            for last_key, entry in batch.puts[_INDEX].items():
                 # A new block may begin in segments without a block, and end behind them.
-                self._note_between(first_key_of(value), key, number)
-                continue
-            user_key = user_key_of(key) if family is Family.DELTA else key
-            if segment is None or not segment.start <= user_key < segment.end:
-                at = bisect_right(self._ends, user_key)
-                segment = self._segments[self._ends[at]] if at < len(self._ends) else None
-                if segment is None or user_key < segment.start:
-                    continue
-            segment.last_write = number
+                self._note_between(first_key_of(entry), last_key, number)
+        keys.sort()
+        # Of the keys between two ends, the last one tells whether any lies in the segment there.
+        for at, key in dict(zip(map(bisect_right, repeat(self._ends), keys), keys)).items():
+            if at < len(self._ends) and (segment := self._segments[self._ends[at]]).start <= key:
+                segment.last_write = number
 
     def _note_between(self, start: bytes, end: bytes, number: int) -> None:
         for at in range(bisect_left(self._ends, start), len(self._ends)):

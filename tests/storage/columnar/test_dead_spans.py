@@ -133,7 +133,8 @@ class Table:
             source, batch = MemoryEngine(), self.engine.new_batch()
             self.put(numbers, engines=[source, self.plain])
             fold(Blocks(source), batch, span, self.clock, self.threshold, LAYOUTS)
-            batch.changes = [change for change in batch.changes if change[1] is not Family.DELTA]
+            batch.spans = ()
+            batch.deleted.pop(Family.DELTA, None)
             self.engine.write(batch)
 
     def clear(self) -> None:
