@@ -8,21 +8,16 @@ import abc
 import errno
 import os
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
 import trio
 
 from dsdb.env import open_files
-from dsdb.env.poller import Watch, current_poller
+from dsdb.env.poller import RECEIVE_BYTES, RECEIVE_BYTES_MORE, Watch, current_poller, stream_error
 from dsdb.tls.host import split_host_port
 from dsdb.tls.identity import Identity
 
-RECEIVE_BYTES = 64 * 1024
-"""Maximum bytes read from a socket per call.  Above 128 KiB the allocator maps and unmaps pages for each call, which costs five times as
-much as the call."""
-RECEIVE_BYTES_MORE = 256 * 1024
-"""The same after a call that filled its buffer, because more bytes are waiting."""
 PARTS_MAX = 1_000
 """Maximum number of buffers per system call.  Linux allows 1,024."""
 PROBE_AFTER_S, PROBE_EVERY_S, PROBES = 10, 5, 3
@@ -116,6 +111,8 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
         self._is_drained = True  # the last receive emptied the kernel's buffer, so wait before the next one
         poller = current_poller()
         self._watch = None if poller is None else Watch(poller, sock)
+        self.receive: Callable[[int], Awaitable[bytes]] = self._receive_by_trio if self._watch is None else self._watch.receive
+        """Acts as `receive_some`, but lets other tasks run even if bytes are waiting."""
 
     @property
     def sock(self) -> socket.socket:
@@ -142,46 +139,30 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive at least one byte, or b"" at the end of the stream."""
-        while True:
-            if self._is_drained:
-                file = self._sock.fileno()
-                if file == -1:
-                    raise trio.ClosedResourceError("this connection was already closed")
-                if self._watch is None:
-                    await trio.lowlevel.wait_readable(file)
-                else:
-                    await self._watch.wait_readable()
-            data = self._receive_nowait(max_bytes)
-            if data is not None:
-                return data
+        bytes_max = max_bytes or (RECEIVE_BYTES if self._is_drained else RECEIVE_BYTES_MORE)
+        if self._is_drained or (data := self._receive_nowait(bytes_max)) is None:
+            data = await self.receive(bytes_max)
+        self._is_drained = len(data) < bytes_max
+        return data
 
     async def receive_each(self, take: Callable[[bytes], bool]) -> None:
         """Pass all received bytes to a function until it returns False."""
-        watch = self._watch
-        if watch is None:
-            return await super().receive_each(take)
+        await (super().receive_each(take) if self._watch is None else self._watch.receive(RECEIVE_BYTES, take))
 
-        def read() -> bool:
-            data = self._receive_nowait(None)
-            if not self._is_drained:
-                watch.expect_more()
-            return data is None or take(data)
+    async def _receive_by_trio(self, bytes_max: int) -> bytes:
+        while (file := self._sock.fileno()) != -1:
+            await trio.lowlevel.wait_readable(file)
+            if (data := self._receive_nowait(bytes_max)) is not None:
+                return data
+        raise trio.ClosedResourceError("this connection was already closed")
 
-        if not self._is_drained:
-            watch.expect_more()
-        return await watch.wait_readable(read)
-
-    def _receive_nowait(self, max_bytes: int | None) -> bytes | None:
-        bytes_max = max_bytes or (RECEIVE_BYTES if self._is_drained else RECEIVE_BYTES_MORE)
+    def _receive_nowait(self, bytes_max: int) -> bytes | None:
         try:
-            data = self._sock.recv(bytes_max)
-        except (BlockingIOError, InterruptedError):
-            self._is_drained = True
+            return self._sock.recv(bytes_max)
+        except BlockingIOError:
             return None
         except OSError as error:
-            raise self._broken(error) from error
-        self._is_drained = len(data) < bytes_max
-        return data
+            raise stream_error(error) from error
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         """Send all bytes."""
@@ -201,7 +182,7 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
                 await self.wait_send_all_might_not_block()
                 continue
             except OSError as error:
-                raise self._broken(error) from error
+                raise stream_error(error) from error
             whole = 0
             while whole < len(rest) and sent >= len(rest[whole]):
                 sent -= len(rest[whole])
@@ -217,7 +198,7 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
         except (BlockingIOError, InterruptedError):
             return 0
         except OSError as error:
-            raise self._broken(error) from error
+            raise stream_error(error) from error
 
     async def wait_send_all_might_not_block(self) -> None:
         """Wait until the kernel takes more bytes."""
@@ -233,7 +214,7 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
         try:
             self._sock.shutdown(socket.SHUT_WR)
         except OSError as error:
-            raise self._broken(error) from error
+            raise stream_error(error) from error
         await trio.lowlevel.checkpoint()
 
     async def aclose(self) -> None:
@@ -249,11 +230,6 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
         elif self._sock.fileno() != -1:
             trio.lowlevel.notify_closing(self._sock)
         self._sock.close()
-
-    def _broken(self, error: OSError) -> Exception:
-        if error.errno == errno.EBADF or self._sock.fileno() == -1:
-            return trio.ClosedResourceError("this connection was already closed")
-        return trio.BrokenResourceError(f"connection broken: {os.strerror(error.errno or 0)}")
 
 
 class TcpListener:

@@ -14,27 +14,23 @@ from typing import Any, Generic, TypeVar
 import msgspec
 import outcome
 import trio
+from trio.lowlevel import current_task, reschedule
 
 T = TypeVar("T")
 U = TypeVar("U")
 
 
 def wait_message(abort: Callable[[object], trio.lowlevel.Abort]) -> object:
-    """Return what `trio.lowlevel.wait_task_rescheduled` yields to the scheduler.  Tasks can `park` with it any number of times."""
+    """Return what `trio.lowlevel.wait_task_rescheduled` yields to the scheduler.  Tasks can yield it any number of times."""
     return trio.lowlevel.wait_task_rescheduled(abort).send(None)  # noqa: ASYNC105 (runs only up to its yield)
-
-
-@types.coroutine
-def park(message: object) -> "Generator[object, outcome.Outcome[None] | None, None]":
-    """Wait as `trio.lowlevel.wait_task_rescheduled` does, but allocate nothing.  The task may be continued without an outcome."""
-    woken_by = yield message
-    if woken_by is not None:
-        woken_by.unwrap()
 
 
 _CANCELLABLE = wait_message(lambda _: trio.lowlevel.Abort.SUCCEEDED)
 _SHIELDED = wait_message(lambda _: trio.lowlevel.Abort.FAILED)
 _NO_OUTCOME: Any = None
+"""Continues a task that waits for a result.  Only a cancellation gives it an outcome."""
+WAKERS: dict[trio.lowlevel.Task, Callable[[trio.lowlevel.Task, None], None]] = {}
+"""For the tasks that a result continues without trio's scheduler (`dsdb.env.poller`): the function that stands for `reschedule`."""
 
 
 class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
@@ -44,7 +40,7 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
     _value: Any = None
     _error: Exception | None = None
     _task: trio.lowlevel.Task | None = None
-    """The task that has parked in `wait`.  It waits while this object is its `custom_sleep_data`, which trio clears at a cancellation."""
+    """The task that has called `wait`.  It waits while this object is its `custom_sleep_data`, which a cancellation clears."""
     _callback: "Callable[[Pending[T]], None] | None" = None
 
     def settle(self, value: T) -> None:
@@ -54,7 +50,7 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         self.is_settled, self._value = True, value
         task, self._task = self._task, None
         if task is not None and task.custom_sleep_data is self:
-            trio.lowlevel.reschedule(task, _NO_OUTCOME)
+            WAKERS.get(task, reschedule)(task, _NO_OUTCOME)
         elif self._callback is not None:
             callback, self._callback = self._callback, None
             callback(self)
@@ -101,28 +97,26 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         self.when_settled(pass_on)
         return converted
 
-    async def wait(self) -> T:
+    @types.coroutine
+    def wait(self) -> "Generator[object, outcome.Outcome[None] | None, T]":
         """Wait for the result, then act as `result`.  It is no checkpoint if the result has arrived."""
         if not self.is_settled:
-            self._task = trio.lowlevel.current_task()
-            self._task.custom_sleep_data = self
-            try:
-                await park(_CANCELLABLE)
-            except trio.Cancelled:
+            self._task = task = current_task()
+            task.custom_sleep_data = self
+            if cancellation := (yield _CANCELLABLE):
                 self._cancelled()
-                raise
+                cancellation.unwrap()
         return self.result()
 
-    async def wait_settled(self, *, is_shielded: bool = False) -> None:
+    @types.coroutine
+    def wait_settled(self, *, is_shielded: bool = False) -> "Generator[object, outcome.Outcome[None] | None, None]":
         """Wait for the result, and leave it for `peek` or `wait`.  is_shielded: wait in spite of a cancellation."""
         if not self.is_settled:
-            self._task = trio.lowlevel.current_task()
-            self._task.custom_sleep_data = self
-            try:
-                await park(_SHIELDED if is_shielded else _CANCELLABLE)
-            except trio.Cancelled:
+            self._task = task = current_task()
+            task.custom_sleep_data = self
+            if cancellation := (yield _SHIELDED if is_shielded else _CANCELLABLE):
                 self._cancelled()
-                raise
+                cancellation.unwrap()
 
     def _cancelled(self) -> None:
         """Act on the cancellation of the waiting task.  The result may have arrived since."""

@@ -17,7 +17,8 @@ from collections.abc import Callable
 
 import trio
 
-from dsdb.env.network import RECEIVE_BYTES_MORE, Address, Network, NodeStream, TcpListener, TcpNetwork, TcpStream
+from dsdb.env.network import Address, Network, NodeStream, TcpListener, TcpNetwork, TcpStream
+from dsdb.env.poller import RECEIVE_BYTES_MORE
 from dsdb.tls.channel import TlsChannel
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.errors import HandshakeError

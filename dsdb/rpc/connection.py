@@ -9,6 +9,7 @@ Invariants:
 - Bulk connections end with their control connection, because only that one shows whether the route works.
 """
 
+import itertools
 import logging
 from typing import Any
 
@@ -63,11 +64,10 @@ class Connection:
         self._dialer = dialer
         self._send_queue = SendQueue(stream, buffer_bytes_max=SEND_QUEUE_BYTES_MAX)
         self._calls: dict[int, _Call[Any]] = {}
-        self._next_call_id = 1
+        self._call_ids = itertools.chain.from_iterable(itertools.repeat(range(1, 1 << 32)))
         self._scope = trio.CancelScope()
         self._is_closed = False
-        self._was_heard = True
-        """The peer has sent something since the last sweep."""
+        self._frames = FrameReader()
         self._silent_sweeps = 0
         self._pinged_at: int | None = None
         """The number of silent sweeps at the ping that is not answered yet."""
@@ -77,10 +77,11 @@ class Connection:
 
     async def run(self, frames: FrameReader) -> None:
         """Process replies until the connection ends.  The caller then calls `end`."""
+        self._frames, frames.handle = frames, self._handle
         with self._scope:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._send_queue.run)
-                await self._read(frames)
+                await self._read()
                 nursery.cancel_scope.cancel()
 
     def close(self) -> None:
@@ -104,11 +105,9 @@ class Connection:
         """Send a request, and return its reply to come.  Raises NotSent."""
         if self._is_closed:
             raise self._just_closed()
-        call_id = self._next_call_id
-        self._next_call_id = (call_id + 1) & 0xFFFFFFFF or 1
-        frame = encode_frame(REQUEST, method.number, call_id, method.encode(request))
+        call_id = next(self._call_ids)
+        self._send_queue.send(encode_frame(REQUEST, method.number, call_id, method.encode(request)))
         call = self._calls[call_id] = _Call(self, call_id, method, deadline)
-        self._send_queue.send(frame)
         return call
 
     def cancel(self, call: _Call[Any]) -> None:
@@ -123,29 +122,23 @@ class Connection:
         self._send_queue.send(encode_frame(ONEWAY, method.number, 0, method.encode(message)))
         return True
 
-    async def _read(self, frames: FrameReader) -> None:
-        def take(data: bytes) -> bool:
-            self._was_heard = True
-            for frame in frames.feed(data):
-                self._handle(frame)
-            return bool(data)
-
+    async def _read(self) -> None:
         try:
-            await self._stream.receive_each(take)
+            await self._stream.receive_each(self._frames.take)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
         except (FrameError, msgspec.DecodeError, msgspec.ValidationError) as error:
             log.warning("closing the connection to node %d: %s", self._node_id, error)
 
-    def _handle(self, frame: Frame) -> None:
-        call = self._calls.pop(frame.call_id, None)
+    def _handle(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
+        call = self._calls.pop(call_id, None)
         if call is None:
             return  # a PONG, or the call was cancelled or timed out before the reply arrived
         try:
-            if frame.kind == REPLY:
-                call.settle(call.method.decode_reply(frame.payload))
+            if kind == REPLY:
+                call.settle(call.method.decode_reply(payload))
             else:
-                call.reject(error_of(call.method, frame))
+                call.reject(error_of(call.method, Frame(kind, method_id, call_id, payload)))
         except (msgspec.DecodeError, RecursionError, ValueError) as error:
             call.reject(ReplyLost(f"the answer of node {self._node_id} to {call.method.name} cannot be read: {error}"))
 
@@ -182,8 +175,8 @@ class Connection:
         """End overdue calls, and ping or close a silent connection.  is_replaced: new calls use another one, so close this when idle."""
         if self._calls:
             self._end_late_calls(now)
-        if self._was_heard:
-            self._was_heard, self._silent_sweeps, self._pinged_at = False, 0, None
+        if self._frames.was_heard:
+            self._frames.was_heard, self._silent_sweeps, self._pinged_at = False, 0, None
             return
         self._silent_sweeps += 1
         is_used = self._calls or self._busy_bulk or self._opening_bulk

@@ -13,6 +13,7 @@ Invariants:
 
 import enum
 import struct
+from collections.abc import Callable
 
 import msgspec
 
@@ -47,7 +48,7 @@ class FrameKind(enum.IntEnum):
 
 # Plain names for the frequent kinds, because a look-up of an Enum member costs as much as a call.
 REQUEST, REPLY, ONEWAY = FrameKind.REQUEST, FrameKind.REPLY, FrameKind.ONEWAY
-_KIND_MIN, _KIND_MAX = int(min(FrameKind)), int(max(FrameKind))
+_KINDS = frozenset(map(int, FrameKind))
 
 
 class Frame(msgspec.Struct, frozen=True, gc=False):
@@ -76,39 +77,58 @@ class FrameReader:
     """Splits received bytes into frames, which may arrive in any number of pieces."""
 
     def __init__(self) -> None:
-        self._buffer = bytearray()
+        self.handle: Callable[[int, int, int, bytes], object] = self._collect
+        """Gets the kind, method id, call id and payload of each frame.  The payload may be kept."""
+        self.on_oneway_part: Callable[[], object] = lambda: None
+        """Called when bytes have arrived that leave a one-way message incomplete."""
+        self.goes_on = True
+        """The result of `take` before the end of the stream.  `handle` may reset it."""
+        self.was_heard = True
+        """Bytes have arrived since this was last reset."""
+        self._rest = bytearray()
+        """The beginning of the next frame, …"""
+        self._needed_bytes = 0
+        """… and its whole size, as far as that is known."""
+        self._collected: list[Frame] = []
 
-    @property
-    def is_amid_oneway(self) -> bool:
-        """Return whether only a part of a one-way message has arrived."""
-        return len(self._buffer) > 4 and self._buffer[4] == ONEWAY
+    def take(self, received: bytes) -> bool:
+        """Handle the frames that these bytes complete.  Return whether to read on.  Raises FrameError, and the errors of `handle`."""
+        self.was_heard = True
+        data: bytes | memoryview = received
+        if self._rest:
+            self._rest += received
+            if len(self._rest) < self._needed_bytes:
+                return self._wait_for_more(received)
+            data, self._rest = memoryview(self._rest), bytearray()
+        begin, size = 0, len(data)
+        while (payload_begin := begin + _HEADER_BYTES) <= size:
+            length, kind, method_id, call_id = _HEADER.unpack_from(data, begin)
+            end = begin + 4 + length
+            if end > size or end < payload_begin or kind not in _KINDS:
+                break
+            self.handle(kind, method_id, call_id, bytes(data[payload_begin:end]))
+            if end == size:
+                return self.goes_on
+            begin = end
+        self._rest += memoryview(data)[begin:]
+        return self._wait_for_more(received)
+
+    def _wait_for_more(self, received: bytes) -> bool:
+        self._needed_bytes = _HEADER_BYTES
+        if len(self._rest) >= _HEADER_BYTES:
+            length, kind, _, _ = _HEADER.unpack_from(self._rest)
+            if not _BODY_OVERHEAD <= length <= FRAME_BYTES_MAX or kind not in _KINDS:
+                raise FrameError(f"not a frame: length {length}, kind {kind}")
+            self._needed_bytes = 4 + length
+            if kind == ONEWAY:
+                self.on_oneway_part()
+        return self.goes_on and bool(received)
 
     def feed(self, data: bytes | bytearray) -> list[Frame]:
-        """Return the frames that these bytes complete.  Their payloads are copies and may be kept.  Raises FrameError."""
-        if not self._buffer and len(data) >= _HEADER_BYTES:
-            length, kind, method_id, call_id = _HEADER.unpack_from(data)
-            if length + 4 == len(data) <= FRAME_BYTES_MAX and _KIND_MIN <= kind <= _KIND_MAX and type(data) is bytes:
-                return [Frame(kind, method_id, call_id, data[_HEADER_BYTES:])]  # exactly one frame, as nearly always
-        frames: list[Frame] = []
-        if self._buffer:
-            self._buffer += data
-            source: bytes | bytearray = self._buffer
-        else:
-            source = data
-        offset, size = 0, len(source)
-        while size - offset >= _HEADER_BYTES:
-            length, kind, method_id, call_id = _HEADER.unpack_from(source, offset)
-            if not _BODY_OVERHEAD <= length <= FRAME_BYTES_MAX or not _KIND_MIN <= kind <= _KIND_MAX:
-                raise FrameError(f"not a frame: length {length}, kind {kind}")
-            end = offset + 4 + length
-            if end > size:
-                break
-            begin = offset + _HEADER_BYTES
-            payload = source[begin:end] if type(source) is bytes else bytes(memoryview(source)[begin:end])
-            offset = end
-            frames.append(Frame(kind, method_id, call_id, payload))
-        if source is self._buffer:
-            del self._buffer[:offset]
-        elif offset < size:
-            self._buffer += memoryview(source)[offset:]
+        """Return the frames that these bytes complete, for a caller that has set no `handle`.  Raises FrameError."""
+        self.take(bytes(data))
+        frames, self._collected = self._collected, []
         return frames
+
+    def _collect(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
+        self._collected.append(Frame(kind, method_id, call_id, payload))

@@ -11,9 +11,12 @@ Invariants:
 - The buffer has a limit.  Above it `is_full` is True, and callers drop one-way messages.
 """
 
+from collections.abc import Callable
+
 import trio
 
 from dsdb.env import NodeStream
+from dsdb.env.pending import Pending
 from dsdb.env.poller import current_poller
 
 
@@ -51,9 +54,12 @@ class SendQueue:
         self._poller = current_poller()
         self._turns = _turn_counter() if self._poller is None else _TurnCounter()
         self._sent_in = 0  # the turn in which a send last went straight to the kernel; later sends of that turn are buffered
-        self._is_writing = False  # the writer is sending, so new bytes are buffered
+        self._flush_soon = self._flush_if_first if self._poller is None else self._poller.send_soon
+        self._is_idle = True  # no flush is due, and the writer has nothing to do
         self._is_broken = False
-        self._writer: trio.lowlevel.Task | None = None  # set while the writer waits for bytes
+        self.is_backed_up = False
+        """The writer waits until the kernel takes earlier bytes."""
+        self._has_work: Pending[None] = Pending()  # for the writer
 
     @property
     def is_full(self) -> bool:
@@ -61,32 +67,31 @@ class SendQueue:
         return len(self._buffer) > self._buffer_bytes_max
 
     def send(self, data: bytes) -> None:
-        """Send bytes now, or queue them for the writer.  On a broken connection do nothing, because its reader reports that."""
+        """Send bytes in this turn, or queue them for the writer.  A broken connection drops them, because its reader reports that."""
         if self._is_broken:
             return
-        is_first = not (self._is_writing or self._buffer)
         self._buffer += data
-        if not is_first:
-            return
-        if self._poller is not None:
-            self._poller.send_soon(self._flush)
-        elif self._sent_in == self._turns.count:
+        if self._is_idle:
+            self._is_idle = False
+            self._flush_soon(self._flush)
+
+    def _flush_if_first(self, flush: Callable[[], None]) -> None:
+        if self._sent_in == self._turns.count:
             self._wake_writer()
         else:
             self._sent_in = self._turns.count
-            self._flush()
+            flush()
 
     def _flush(self) -> None:
         """Send as much as the kernel takes now, and leave the rest to the writer."""
-        if self._is_writing or not self._buffer:
-            return
         data, self._buffer = self._buffer, bytearray()
         try:
             sent = self._stream.send_nowait(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             self._is_broken = True
             return
-        if sent < len(data):
+        self._is_idle = sent == len(data)
+        if not self._is_idle:
             self._buffer += memoryview(data)[sent:]
             if self._poller is None:
                 self._wake_writer()
@@ -94,29 +99,18 @@ class SendQueue:
                 self._poller.call_soon(self._wake_writer)
 
     def _wake_writer(self) -> None:
-        task, self._writer = self._writer, None
-        if task is not None:
-            trio.lowlevel.reschedule(task)
+        self._has_work.settle(None)
 
     async def run(self) -> None:
-        """Send queued bytes until the connection breaks."""
+        """Send the bytes that a flush has left, until the connection breaks."""
         while True:
-            while self._buffer:
-                data, self._buffer = self._buffer, bytearray()
-                self._is_writing = True
-                try:
+            await self._has_work.wait()
+            self._has_work, self.is_backed_up = Pending(), True
+            try:
+                while self._buffer:
+                    data, self._buffer = self._buffer, bytearray()
                     await self._stream.send_all(data)
-                except (trio.BrokenResourceError, trio.ClosedResourceError):
-                    self._is_broken = True
-                    return
-                self._is_writing = False
-            await self._park()
-
-    async def _park(self) -> None:
-        self._writer = trio.lowlevel.current_task()
-
-        def abort(_: object) -> trio.lowlevel.Abort:
-            self._writer = None
-            return trio.lowlevel.Abort.SUCCEEDED
-
-        await trio.lowlevel.wait_task_rescheduled(abort)
+            except (trio.BrokenResourceError, trio.ClosedResourceError):
+                self._is_broken = True
+                return
+            self._is_idle, self.is_backed_up = True, False

@@ -13,6 +13,7 @@ Invariants:
 import logging
 from collections import deque
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from typing import Any
@@ -25,7 +26,7 @@ from dsdb.env.pending import Pending
 from dsdb.env.poller import running_directly
 from dsdb.kv.ids import NodeId
 from dsdb.rpc.errors import Declined, FrameError
-from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, Frame, FrameKind, FrameReader, encode_frame, encode_header
+from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Handler, MethodKind, Registry
 from dsdb.rpc.send_queue import SendQueue
 from dsdb.storage import formats
@@ -73,7 +74,6 @@ _ENCODE = msgspec.msgpack.Encoder().encode
 _DECODE_HELLO = msgspec.msgpack.Decoder(Hello).decode
 # Besides its own errors, the decoder raises RecursionError for deeply nested arrays, and subclasses of ValueError for invalid UTF-8.
 _DECODE_ERRORS = (msgspec.DecodeError, RecursionError, ValueError)
-_OF_METHODS = frozenset({REQUEST, ONEWAY})
 _OF_MEMBERS = (MethodKind.ONEWAY, MethodKind.UPLOAD, MethodKind.TUNNEL)
 _PONG = encode_frame(FrameKind.PONG, 0, 0, bytes([formats.CLUSTER]))
 NO_METHOD = "this node has no method"
@@ -166,17 +166,20 @@ class _Worker(msgspec.Struct, eq=False):
 
 
 class _Connection:
+    _nursery: trio.Nursery
+
     def __init__(self, server: RpcServer, registry: Registry, stream: NodeStream) -> None:
         self._server = server
-        self.registry = registry
+        self._handlers = registry.handlers
         self._stream = stream
         self._send_queue = SendQueue(stream, buffer_bytes_max=SEND_QUEUE_BYTES_MAX)
         self._calls: dict[int, _Worker] = {}
         self._idle: list[_Worker] = []
         self._upload: trio.MemorySendChannel[bytes] | None = None
         self._frames = FrameReader()
-        self._unhandled: deque[Frame] = deque()
-        """Frames that were received, from the first one that may have to wait."""
+        self._frames.handle, self._frames.on_oneway_part = self._handle, self._pong
+        self._chunks: deque[tuple[trio.MemorySendChannel[bytes], bytes | None]] = deque()
+        """Received chunks of uploads, and None for an end.  Reading stops until their consumers have them."""
         self._tunnel: tuple[Handler, Any, int] | None = None
         """The handler, request and call id of a tunnel that was asked for."""
         self.scope = trio.CancelScope()
@@ -187,10 +190,10 @@ class _Connection:
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
-            self.scope = nursery.cancel_scope
+            self._nursery, self.scope = nursery, nursery.cancel_scope
             nursery.start_soon(self._send_queue.run)
             try:
-                await self._read(nursery)
+                await self._read()
             except _RefusedHello as error:
                 self._server.log_refusal(str(error))
             except FrameError as error:
@@ -199,85 +202,97 @@ class _Connection:
                 pass  # the peer that waits for the replies is gone
             nursery.cancel_scope.cancel()
 
-    async def _read(self, nursery: trio.Nursery) -> None:
-        take = partial(self._take, nursery)
+    async def _read(self) -> None:
         while True:
-            await self._stream.receive_each(take)
+            await self._stream.receive_each(self._frames.take)
             if self._tunnel is not None:
                 await self._serve_tunnel(*self._tunnel)
                 return
-            if not self._unhandled:
+            if self._frames.goes_on:
                 return
-            while self._unhandled:
-                frame = self._unhandled.popleft()
-                if frame.kind == FrameKind.CHUNK:
-                    await self._handle_chunk(frame)
-                elif frame.kind in _OF_METHODS:
-                    self._handle(frame, nursery)
-                else:
-                    self._handle_control(frame)
+            while self._chunks:
+                upload, chunk = self._chunks.popleft()
+                with suppress(trio.BrokenResourceError):  # the consumer failed, and its error is on the way to the caller
+                    await (upload.aclose() if chunk is None else upload.send(chunk))
+            self._frames.goes_on = True
 
-    def _take(self, nursery: trio.Nursery, data: bytes) -> bool:
-        """Handle received bytes.  Return False at their end, at a tunnel, or at a chunk, which may have to wait for its consumer."""
-        if self._send_queue.is_full:
+    def _handle(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
+        """Handle a frame, and answer it if that needs no wait."""
+        if self._send_queue.is_backed_up and self._send_queue.is_full:
             raise FrameError("the peer does not read its replies")
-        complete = self._frames.feed(data)
-        if not complete and self._frames.is_amid_oneway:
-            # On a slow link the sender's ping waits behind a long message, and silence would make it give up.
-            self._send_queue.send(_PONG)
-        frames = iter(complete)
-        for frame in frames:
-            if frame.kind in _OF_METHODS:
-                self._handle(frame, nursery)
-            elif frame.kind != FrameKind.CHUNK:
-                self._handle_control(frame)
-            else:
-                self._unhandled += (frame, *frames)
-                return False
-        return bool(data) and self._tunnel is None
-
-    def _handle_control(self, frame: Frame) -> None:
-        if frame.kind == FrameKind.HELLO:
-            self._handle_hello(frame)
-        elif frame.kind == FrameKind.PING:
-            self._send_queue.send(_PONG)
-        elif frame.kind == FrameKind.CANCEL:
-            if worker := self._calls.get(frame.call_id):
-                worker.scope.cancel()
-        elif frame.kind != FrameKind.END:
-            raise FrameError(f"a frame of kind {frame.kind} is an answer, but nothing was asked")
-        elif self._upload is not None:
-            self._upload.close()
-            self._upload = None
-
-    def _handle(self, frame: Frame, nursery: trio.Nursery) -> None:
-        handler = self.registry.handlers.get(frame.method_id)
-        if handler is None:
-            self._refuse(frame.call_id, f"{NO_METHOD} {frame.method_id}: is it of an older version?")
+        if kind != REQUEST and kind != ONEWAY:
+            self._handle_control(kind, call_id, payload)
+            return
+        if (handler := self._handlers.get(method_id)) is None:
+            self._refuse(call_id, f"{NO_METHOD} {method_id}: is it of an older version?")
             return
         try:
-            request = handler.method.decode_request(frame.payload)
+            request = handler.method.decode_request(payload)
         except _DECODE_ERRORS as error:
             raise FrameError(f"not a request of {handler.method.name}: {error}") from None
+        if handler.try_fast is None or call_id in self._calls:
+            self._start(kind, handler, request, call_id)
+            return
+        try:
+            reply = handler.try_fast(request)
+        except Exception as error:  # the root of a task: every error is returned to the caller, and logged if it is a bug
+            self._answer_error(handler, error, call_id)
+            return
+        if reply is None:
+            self._start(kind, handler, request, call_id)
+        elif isinstance(reply, Pending):
+            # It has a time limit of its own, and a CANCEL could not undo it.
+            reply.when_settled(partial(self._answer_settled, handler, call_id))
+        else:
+            self._reply(handler, reply, call_id)
+
+    def _start(self, kind: int, handler: Handler, request: Any, call_id: int) -> None:
+        """Give a message to its receiver, or a request to the task that serves it."""
         if not self._is_member and handler.method.kind in _OF_MEMBERS:
             raise FrameError(f"{handler.method.name} from a node that is not a member of this cluster")
-        if handler.oneway is not None and frame.kind == ONEWAY:
+        if handler.oneway is not None and kind == ONEWAY:
             handler.oneway(self.sender, request)
         elif handler.handle is not None:
-            self._call(handler, request, frame.call_id, nursery)
+            if call_id in self._calls:
+                raise FrameError(f"call {call_id} is used again while it runs")
+            if not self._idle:
+                self._idle.append(_Worker())
+                self._nursery.start_soon(self._work, self._idle[-1])
+            worker = self._calls[call_id] = self._idle.pop()
+            worker.call.settle((handler, request, call_id))
         elif handler.method.kind is MethodKind.DOWNLOAD:
-            nursery.start_soon(self._serve_download, handler, request, frame.call_id)
+            self._nursery.start_soon(self._serve_download, handler, request, call_id)
         elif handler.method.kind is MethodKind.UPLOAD:
             self._upload, chunks = trio.open_memory_channel[bytes](CHUNKS_IN_FLIGHT_MAX)
-            nursery.start_soon(self._serve_upload, handler, request, chunks, frame.call_id)
+            self._nursery.start_soon(self._serve_upload, handler, request, chunks, call_id)
         elif handler.method.kind is MethodKind.TUNNEL:
-            self._tunnel = handler, request, frame.call_id
+            self._tunnel, self._frames.goes_on = (handler, request, call_id), False
         else:
-            raise FrameError(f"method {handler.method.name} does not take a frame of kind {frame.kind}")
+            raise FrameError(f"method {handler.method.name} does not take a frame of kind {kind}")
 
-    def _handle_hello(self, frame: Frame) -> None:
+    def _handle_control(self, kind: int, call_id: int, payload: bytes) -> None:
+        if kind == FrameKind.HELLO:
+            self._handle_hello(payload)
+        elif kind == FrameKind.PING:
+            self._pong()
+        elif kind == FrameKind.CANCEL:
+            if worker := self._calls.get(call_id):
+                worker.scope.cancel()
+        elif kind not in (FrameKind.CHUNK, FrameKind.END):
+            raise FrameError(f"a frame of kind {kind} is an answer, but nothing was asked")
+        elif self._upload is not None:
+            self._chunks.append((self._upload, payload if kind == FrameKind.CHUNK else None))
+            self._frames.goes_on = False
+            if kind == FrameKind.END:
+                self._upload = None
+
+    def _pong(self) -> None:
+        """Answer a ping, or a part of a long message: on a slow link the sender's ping waits behind it, and silence would end the link."""
+        self._send_queue.send(_PONG)
+
+    def _handle_hello(self, payload: bytes) -> None:
         try:
-            hello = _DECODE_HELLO(frame.payload)
+            hello = _DECODE_HELLO(payload)
         except _DECODE_ERRORS as error:
             raise FrameError(f"not a Hello: {error}") from None
         if (refusal := self._server.refusal_of(hello)) is not None:
@@ -287,28 +302,6 @@ class _Connection:
         if self._is_member:
             self._server.end_routes(hello)
         self.sender, self.route = hello.node_id, hello.route
-
-    def _call(self, handler: Handler, request: Any, call_id: int, nursery: trio.Nursery) -> None:
-        if call_id in self._calls:
-            raise FrameError(f"call {call_id} is used again while it runs")
-        if handler.try_fast is not None:
-            try:
-                reply = handler.try_fast(request)
-            except Exception as error:  # the root of a task: every error is returned to the caller, and logged if it is a bug
-                self._answer_error(handler, error, call_id)
-                return
-            if isinstance(reply, Pending):
-                # It has a time limit of its own, and a CANCEL could not undo it.
-                reply.when_settled(partial(self._answer_settled, handler, call_id))
-                return
-            if reply is not None:
-                self._reply(handler, reply, call_id)
-                return
-        if not self._idle:
-            self._idle.append(_Worker())
-            nursery.start_soon(self._work, self._idle[-1])
-        worker = self._calls[call_id] = self._idle.pop()
-        worker.call.settle((handler, request, call_id))
 
     def _answer_settled(self, handler: Handler, call_id: int, pending: Pending[Any]) -> None:
         try:
@@ -381,14 +374,6 @@ class _Connection:
             self._server.tunnels -= 1
             with trio.CancelScope(shield=True):
                 await far_end.aclose()
-
-    async def _handle_chunk(self, frame: Frame) -> None:
-        if self._upload is None:
-            return  # the consumer failed, and its error is on the way to the caller
-        try:
-            await self._upload.send(frame.payload)
-        except trio.BrokenResourceError:
-            self._upload = None
 
     def _reply(self, handler: Handler, reply: Any, call_id: int) -> None:
         self._send_queue.send(encode_frame(REPLY, 0, call_id, handler.method.encode(reply)))

@@ -4,7 +4,7 @@ For a small statement, trio's send costs a turn of its scheduler, and its receiv
 written directly, with trio only when the socket is full.  It is read only after trio has reported it readable.
 
 Invariants:
-- `receive` lets other tasks run, unless the last read has left bytes in the socket.
+- `receive` lets other tasks run.
 """
 
 import os
@@ -35,7 +35,7 @@ class Link:
         self.send_nowait: Callable[[bytes], int] = self._send_nowait
         """Sends what the stream takes without waiting, and returns the number of bytes.  Raises BrokenResourceError."""
         if type(stream) is TcpStream:
-            self.receive, self.send_nowait = partial(stream.receive_some, read_bytes), stream.send_nowait
+            self.receive, self.send_nowait = partial(stream.receive, read_bytes), stream.send_nowait
 
     async def _receive(self) -> bytes:
         if self._file < 0:

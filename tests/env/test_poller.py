@@ -10,8 +10,7 @@ import trio
 import trio.testing
 
 from dsdb.env import Address, TcpNetwork, TcpStream, beats
-from dsdb.env.network import RECEIVE_BYTES
-from dsdb.env.poller import current_poller, install_poller, running_directly
+from dsdb.env.poller import RECEIVE_BYTES, current_poller, install_poller, running_directly
 from dsdb.rpc.send_queue import SendQueue
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
