@@ -5,6 +5,7 @@
 Invariants:
 - A lease is revoked only after this node has seen no renewal for SILENT_S by its own clock, so its sessions have been ended.
 - It is revoked only above its expiration, so none of them commits afterwards, even if its node's clock stands still.
+- A node never revokes the lease that it uses.  If it was alone until a moment ago, it has not ended its sessions yet.
 """
 
 import itertools
@@ -66,7 +67,7 @@ class AbandonedLocks:
         leases = await read_leases(self._services.begin())
         silences_s = self._renewals.silences_s({row.lease_id: row.expiration for row in leases}, self._clock.now())
         for row in leases:
-            is_abandoned = silences_s[row.lease_id] >= SILENT_S and not self._services.locks.is_lasting(row.lease_id)
+            is_abandoned = silences_s[row.lease_id] >= SILENT_S and not self._services.locks.uses(row.lease_id)
             if row.is_revoked or (is_abandoned and await self._revoke(row)):
                 await self._remove(row.lease_id)
 

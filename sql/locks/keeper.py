@@ -9,7 +9,7 @@ Invariants:
 - Every round reads the lease, so none commits after the lease was revoked.
 - After a round whose outcome is unknown, the next one writes the lease, so that no late copy of the former can commit.
 - Sessions hold their locks for at most HOLD_S after a renewal began.  Then they are ended, before any other node revokes the lease.
-- The only node of a cluster keeps its locks over any pause, because no other node can revoke its lease, and it does not do so itself.
+- The only node of a cluster keeps its locks over any pause, because no node revokes the lease that it uses itself.
 - A node without claims has no lease, and does nothing.
 
 Not here: the removal of a dead node's claims (`dsdb.jobs.abandoned_locks`).
@@ -177,13 +177,14 @@ class LockKeeper:
     # The lease.
 
     def check(self) -> None:
-        """End the sessions that have locks, if the last renewal is too long ago."""
-        if self._lease is not None and self._clock() - self._lease.renewed_at >= HOLD_S and not self.is_lasting(self._lease.lease_id):
+        """End the sessions that have locks, if the last renewal is too long ago, and another node could revoke the lease."""
+        is_late = self._lease is not None and self._clock() - self._lease.renewed_at >= HOLD_S
+        if is_late and (self.signals is None or not self.signals.is_alone()):
             self._lose()
 
-    def is_lasting(self, lease_id: LeaseId) -> bool:
-        """Say whether a lease is the one in use by the only node of a cluster.  Nobody may revoke it, however old its last renewal is."""
-        return self._lease is not None and self._lease.lease_id == lease_id and self.signals is not None and self.signals.is_alone()
+    def uses(self, lease_id: LeaseId) -> bool:
+        """Say whether sessions of this node may still count on a lease."""
+        return self._lease is not None and self._lease.lease_id == lease_id
 
     def _lose(self) -> None:
         claims = self.own_claims()

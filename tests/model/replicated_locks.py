@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterator
 
 HOLD, SILENT, LEASE = 30, 36, 36
 """Ticks for which a node holds locks after a renewal, for which a lease must be silent, and the duration of a lease in timestamps."""
+POLL = 4
+"""Ticks between two looks of a node at the age of its last renewal."""
 TICKS, QUIET_TICKS = 600, 250
 
 RULES = {
@@ -19,6 +21,10 @@ RULES = {
     "lock_linger": "after a commit with an unknown outcome, the lock stays until the deadline has passed",
     "lock_reads_lease": "every round reads the lease, and fails if it is revoked",
     "lock_unknown_round": "after a round with an unknown outcome, the next one writes the lease",
+    "lock_own_lease": "no node revokes the lease that it uses, because it may not have ended its sessions yet",
+    "lock_alone": "a node that knows no other keeps its locks over any pause",
+    "lock_joined": "... but not once it knows another, also if that has joined during the pause",
+    "lock_known_first": "... and the other revokes nothing before the first node knows it",
     "watch_in_use": "LOCK TABLE claims only when all nodes use the watch, or have lost their leases",
     "watch_still_there": "after its claim is stored, LOCK TABLE checks that the watch is unchanged",
     "watch_removal": "a watch is removed only by a transaction that has found no explicit claim",
@@ -33,7 +39,10 @@ class Broken(Exception):
 
 
 class Leases:
-    """One exclusive lock, and nodes with one session each.  A claim is (lease, number); the first in the queue is granted."""
+    """One exclusive lock, and nodes with one session each.  A claim is (lease, number); the first in the queue is granted.
+
+    In half of the histories the second node joins later, while the first one cannot renew its lease.
+    """
 
     def __init__(self, seed: int, off: frozenset[str]) -> None:
         self.rng, self.off = random.Random(seed), off
@@ -44,7 +53,11 @@ class Leases:
         """Expiration, and whether it is revoked."""
         self.queue: tuple[tuple[int, int], ...] = ()
         self.late: list[tuple[int, Callable[[], object]]] = []
-        self.nodes = [LeaseNode(self) for _ in range(2)]
+        self.nodes = [LeaseNode(self, 0), LeaseNode(self, self.rng.choice((0, self.rng.randrange(TICKS))))]
+        self.known_at = self.nodes[1].joins_at + 100 * ("lock_known_first" in off)
+        """When the first node learns of the second."""
+        self.leader = self.nodes[0]
+        """Of the system range.  It revokes leases."""
 
     def number(self) -> int:
         self.numbers += 1
@@ -61,12 +74,16 @@ class Leases:
         seen: dict[tuple[int, float], int] = {}
         while True:
             yield
+            if self.now >= self.nodes[1].joins_at and (self.now == self.nodes[1].joins_at + POLL or self.rng.random() < 0.005):
+                self.leader, seen = self.rng.choice(self.nodes), {}
             for lease, (expiration, is_revoked) in list(self.leases.items()):
                 is_silent = self.now - seen.setdefault((lease, expiration), self.now) >= SILENT or "lock_silence" in self.off
+                # Without the rule, a node spares its lease only while it is alone.
+                is_own = lease == self.leader.lease and ("lock_own_lease" not in self.off or self.now < self.known_at)
                 if is_revoked:
                     self.queue = tuple([claim for claim in self.queue if claim[0] != lease])
                     del self.leases[lease]
-                elif is_silent and (self.ts > expiration or "lock_expiry" in self.off):
+                elif is_silent and not is_own and (self.ts > expiration or "lock_expiry" in self.off):
                     self.leases[lease] = expiration, True
 
     def run(self) -> None:
@@ -80,8 +97,8 @@ class Leases:
                 apply()
             for actor in self.rng.sample(actors, len(actors)):
                 next(actor)
-            if all(node.believes and not node.is_clock_stopped for node in self.nodes):
-                raise Broken("two sessions hold the lock")
+            if any(node.believes and not node.is_clock_stopped and self.queue[:1] != (node.claim,) for node in self.nodes):
+                raise Broken("a session counts on a lock that another can get")
         if self.queue:
             raise Broken("a claim stays for ever")
 
@@ -89,8 +106,8 @@ class Leases:
 class LeaseNode:
     """A node, which is cut off at times.  Its clock may stand still meanwhile."""
 
-    def __init__(self, world: Leases) -> None:
-        self.world = world
+    def __init__(self, world: Leases, joins_at: int) -> None:
+        self.world, self.joins_at = world, joins_at
         self.clock = self.cut_until = self.renewed_at = self.lease = 0
         self.expiration = 0.0
         self.claim: tuple[int, int] | None = None
@@ -101,11 +118,18 @@ class LeaseNode:
         if world.now < TICKS and world.now >= self.cut_until and world.rng.random() < 0.01:
             self.cut_until = world.now + world.rng.choice((10, 45, 90))
             self.is_clock_stopped |= world.rng.random() < 0.3
+        if not self.joins_at and world.now + SILENT + POLL == world.nodes[1].joins_at:
+            self.cut_until = world.now + 3 * SILENT
         self.clock += not (self.is_clock_stopped and world.now < self.cut_until)
+        is_alone = world.now < world.known_at or ("lock_joined" in world.off and self.renewed_at < world.known_at)
+        if world.now % POLL or (is_alone and not self.joins_at and "lock_alone" not in world.off):
+            return
         if self.expiration and self.clock - self.renewed_at >= HOLD and "lock_end_first" not in world.off:
             self.lose()
 
     def lose(self) -> None:
+        if self.believes and self.world.now < self.world.nodes[1].joins_at:
+            raise Broken("the only node ends a session")
         self.lease, self.expiration, self.claim, self.believes, self.is_clock_stopped = 0, 0.0, None, False, False
 
     def keep(self) -> Actor:
@@ -152,7 +176,7 @@ class LeaseNode:
         while True:
             for _ in range(rng.choice((1, 10))):
                 yield
-            if world.now >= TICKS:
+            if not self.joins_at <= world.now < TICKS:
                 continue
             self.lease = self.lease or world.number()
             self.claim = claim = self.lease, world.number()
@@ -160,7 +184,7 @@ class LeaseNode:
             for _ in range(rng.choice((2, 100))):
                 if not self.believes:
                     yield
-            for _ in range(rng.choice((1, 1, 50))):
+            for _ in range(rng.choice((1, 1, 1, 50, 150))):
                 if self.believes:
                     yield
             if self.believes and (deadline := self.write(claim)) is not None:

@@ -7,7 +7,7 @@ import trio
 
 from dsdb.env import Address
 from dsdb.sql.errors import SqlError
-from dsdb.sql.locks.keeper import HOLD_S
+from dsdb.sql.locks.keeper import HOLD_S, LockKeeper
 from dsdb.sql.locks.lock_rows import read_leases
 from tests.node.hosts import Host, Hosts, simulate
 from tests.sim.advisory_sessions import LockSession, open_session
@@ -181,4 +181,30 @@ def test_a_holder_that_is_cut_off_loses_its_session_and_cannot_commit(is_clock_s
         assert await other.value("SELECT count(*) FROM t") == 2
         assert await (await open_session(two.node)).value("SELECT pg_try_advisory_lock(2)") is True
 
+    simulate(body)
+
+
+@pytest.mark.parametrize("spares_own_lease", [True, False])
+def test_a_node_that_joins_during_a_pause_gets_no_lock_before_its_holder_has_ended(spares_own_lease, monkeypatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        one = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        holder, keeper = await open_session(one.node), one.node.parts.services.locks
+        await holder.run("SELECT pg_advisory_lock(1)")
+        async with keeper._storing:
+            await trio.sleep(1.5 * HOLD_S)
+            keeper.check()
+            assert keeper.has_lease
+            other = await open_session((await hosts.start(Host("b", Address("10.0.0.2", 7432)), one)).node)
+            await trio.sleep(2)
+            assert await other.value("SELECT pg_try_advisory_lock(1)") is not spares_own_lease
+            keeper.check()
+        assert await state_of(holder.run("SELECT 1")) == "57P01"
+        await other.run("SELECT pg_advisory_lock(1)")
+
+    async def never_check(*_: object) -> None:
+        """Let the search for abandoned locks get its turn before the keeper looks at the age of its lease."""
+
+    monkeypatch.setattr(LockKeeper, "_check_often", never_check)
+    if not spares_own_lease:
+        monkeypatch.setattr(LockKeeper, "uses", lambda keeper, _: keeper.signals.is_alone())
     simulate(body)
