@@ -4,7 +4,7 @@ Nobody knows beforehand whether a body only reads.  So the calls begin on trial.
 all are dropped, and the rows go one after another.  The dropped calls have had no effects.
 
 Invariants:
-- The consumer gets the rows one at a time, and a result only if no other nested statement has run since it was computed.
+- The consumer gets the rows one at a time, and a result only if no nested statement or long loop has run since it was computed.
 - Under READ COMMITTED the calls of volatile functions share one fresh snapshot (rule 47), and run only a few statements in it.
 - A call that waits for its read leaves the session as the calling statement has it.
 """
@@ -33,6 +33,8 @@ from dsdb.sql.table.table_rows import Row
 
 STEPS_PER_CALL_MAX = 32
 """Statements and turns of loops for each call of a batch.  A function that polls a table must get to a new snapshot."""
+TURNS_AHEAD_MAX = 50_000
+"""Turns of other loops after which the results are computed again, because such a loop may wait for the clock."""
 
 
 class SharedCalls(msgspec.Struct, eq=False):
@@ -57,7 +59,7 @@ def shared_calls(evaluate: Callable[[Row, Run], Awaitable[Any]], scalars: Sequen
 
 
 class CallsAhead(msgspec.Struct, eq=False):
-    """The calls for one batch.  found: the results of the next rows, the last first; steps: of the nesting when they were complete."""
+    """The calls for one batch.  found: the results of the next rows, the last first; steps, turns: of the nesting at their end."""
 
     calls: SharedCalls
     rows: Sequence[Row]
@@ -65,14 +67,15 @@ class CallsAhead(msgspec.Struct, eq=False):
     at: int = -1
     found: list[Any] = []
     steps: int = 0
+    turns: int = 0
 
     async def next(self, wanted: int) -> Any:
         """Return the result for the next row."""
         calls, execution, self.at = self.calls, self.run.execution, self.at + 1
         # The first nested statement releases the catalogue, for which it needs the snapshot of the outermost one.  So it runs alone.
         if execution.calls_ahead and (nesting := execution.attempt.nesting) is not None and nesting.has_left_catalog:
-            if self.found and nesting.steps != self.steps:
-                self.found, calls.is_tried = [], False
+            if self.found and (nesting.steps != self.steps or nesting.turns - self.turns > TURNS_AHEAD_MAX):
+                self.found, calls.is_tried = [], calls.is_tried and nesting.steps == self.steps
             if not self.found and calls.is_tried and wanted > 1 and self.at + 1 < len(self.rows):
                 self.found = (await self._try(self.rows[self.at : self.at + min(wanted, RUNS_MAX)], nesting))[::-1]
                 execution.calls_ahead = bool(self.found)
@@ -98,7 +101,7 @@ class CallsAhead(msgspec.Struct, eq=False):
             return []
         finally:
             nesting.reader = None
-        self.steps = nesting.steps
+        self.steps, self.turns = nesting.steps, nesting.turns
         return found
 
     async def _call(self, row: Row) -> Any:

@@ -70,6 +70,8 @@ class PythonBody:
             session.transaction.journal.close()
         elif frame.is_volatile and not session.reads_past:
             raise BlockNeededError
+        # It may wait, or commit by another session, so results that were computed ahead are no longer valid (rule 47).
+        frame.nesting.steps += frame.is_volatile
         formats = session.settings.formats
         call = Call(
             self._source,

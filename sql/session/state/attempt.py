@@ -83,7 +83,7 @@ class Nesting(msgspec.Struct, eq=False):
     turns: int = 0
     """Turns of all loops."""
     steps: int = 0
-    """Nested statements and ends of transactions so far."""
+    """Nested statements, calls of volatile functions in Python, and ends of transactions so far."""
     reader: Reader | None = None
     """While calls run in lockstep: makes the reads of their statements."""
     steps_max: int = 0
