@@ -6,13 +6,14 @@ It needs only the standard library, and runs on older versions of Python too: `m
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 OLDEST, NEWEST = (3, 11), (3, 14)
@@ -25,9 +26,8 @@ PLACES = (
     "~/.pyenv/versions/*/bin",
     "~/.local/share/uv/python/*/bin",
 )
-TURNS = 15
-"""The interpreters take turns, because the speed of a shared machine changes from moment to moment."""
-ROUNDS = 3
+TURNS = 100
+"""The interpreters take short turns, because the speed of a shared machine changes from moment to moment, by more than they differ."""
 NEARLY = 1.15
 
 
@@ -42,36 +42,45 @@ class _Counter:
 
 def seconds() -> float:
     """Return the processor time that this interpreter needs for calls, dictionaries and byte strings, as in a node."""
-    best = math.inf
-    for _ in range(ROUNDS):
-        began, counter = time.process_time(), _Counter()
-        for number in range(3_000):
-            key = b"%d:%d" % (number & 63, number)
-            counter.add(key[:2].hex(), number)
-        best = min(best, time.process_time() - began)
-    return best
+    began, counter = time.process_time(), _Counter()
+    for number in range(3_000):
+        key = b"%d:%d" % (number & 63, number)
+        counter.add(key[:2].hex(), number)
+    return time.process_time() - began
 
 
 def _is_suitable(python: Path) -> bool:
     check = f"import ensurepip, sqlite3, ssl, sys, venv; sys.exit(not {OLDEST} <= sys.version_info[:2] <= {NEWEST})"
     try:
-        return subprocess.run([python, "-c", check], capture_output=True, timeout=20).returncode == 0
+        return subprocess.run([python, "-c", check], stdin=subprocess.DEVNULL, capture_output=True, timeout=20).returncode == 0
     except (OSError, subprocess.SubprocessError):
         return False
 
 
-def _measure(python: Path) -> float:
-    """Return the seconds of another interpreter; infinity if it fails."""
-    try:
-        return float(subprocess.run([python, __file__, "--seconds"], capture_output=True, timeout=60, check=True).stdout)
-    except (OSError, subprocess.SubprocessError, ValueError):
-        return math.inf
+@contextlib.contextmanager
+def _started(python: Path) -> Iterator[Callable[[], float]]:
+    """Start another interpreter.  Yield a function that returns the seconds of its next turn, or infinity if it has failed."""
+
+    def measure() -> float:
+        try:
+            process.stdin.write(b"\n")
+            return float(process.stdout.readline())
+        except (OSError, ValueError):
+            return math.inf
+
+    with subprocess.Popen([python, __file__, "--turns"], bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        # The processors of a virtual machine differ in speed, so all interpreters get the same.
+        with contextlib.suppress(AttributeError, OSError):
+            os.sched_setaffinity(process.pid, [min(os.sched_getaffinity(0))])
+        yield measure
 
 
 def find() -> list[tuple[float, Path]]:
-    """Return the suitable interpreters of this machine with their times, the fastest first."""
+    """Return the suitable interpreters of this machine with their relative times, the fastest first."""
     # PATH comes second, because it may have slow scripts that only start the same interpreters.
-    return compare(_suitable_in(PLACES) or _suitable_in(os.get_exec_path()))
+    pythons = _suitable_in(PLACES) or _suitable_in(os.get_exec_path())
+    with contextlib.ExitStack() as stack:
+        return compare({python: stack.enter_context(_started(python)) for python in pythons})
 
 
 def _suitable_in(places: Sequence[str]) -> list[Path]:
@@ -83,14 +92,15 @@ def _suitable_in(places: Sequence[str]) -> list[Path]:
     return [python for python in found if _is_suitable(python)]
 
 
-def compare(pythons: list[Path]) -> list[tuple[float, Path]]:
-    """Return the median time of each interpreter that runs, the fastest first.  The shortest time would favour the luckiest."""
-    times: dict[Path, list[float]] = {python: [] for python in pythons}
+def compare(measures: Mapping[Path, Callable[[], float]]) -> list[tuple[float, Path]]:
+    """Return the interpreters that run, the fastest first.  Each has the median ratio of its time to the best of the same turn."""
+    ratios: dict[Path, list[float]] = {python: [] for python in measures}
     for _ in range(TURNS):
-        for python in pythons:
-            times[python].append(_measure(python))
-    medians = [(statistics.median(taken), python) for python, taken in times.items()]
-    return sorted((taken, python) for taken, python in medians if taken < math.inf)
+        turn = {python: measure() for python, measure in measures.items()}
+        for python, taken in turn.items():
+            ratios[python].append(taken / min(turn.values()) if taken < math.inf else taken)
+    medians = [(statistics.median(each), python) for python, each in ratios.items()]
+    return sorted((ratio, python) for ratio, python in medians if ratio < math.inf)
 
 
 def choose(found: list[tuple[float, Path]]) -> Path:
@@ -101,8 +111,9 @@ def choose(found: list[tuple[float, Path]]) -> Path:
 
 def main() -> None:
     """Run the command line."""
-    if "--seconds" in sys.argv:
-        print(seconds())
+    if "--turns" in sys.argv:
+        for _ in sys.stdin:
+            print(seconds(), flush=True)
         return
     found = find()
     if not found:

@@ -15,11 +15,12 @@ def test_an_older_version_wins_if_it_is_nearly_as_fast(old: float, new: float, c
     assert interpreter.choose(sorted([(old, OLD), (new, NEW)])) == chosen
 
 
-@pytest.mark.parametrize("machine", [[1, 1, 1, 0.5], [2] * 10], ids=["a fast moment", "a slow start"])
-def test_changes_of_the_machine_do_not_decide(machine: list[float], monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    "machine", [[1, 1, 1, 0.5], [2] * 10, [2] * (interpreter.TURNS + 1)], ids=["a fast moment", "a slow start", "a slow first half"]
+)
+def test_changes_of_the_machine_do_not_decide(machine: list[float]) -> None:
     factors = iter(machine)
-    monkeypatch.setattr(interpreter, "_measure", lambda python: {OLD: 1.0, NEW: 1.3}[python] * next(factors, 1))
-    assert interpreter.compare([OLD, NEW]) == [(1.0, OLD), (1.3, NEW)]
+    assert interpreter.compare({OLD: lambda: next(factors, 1), NEW: lambda: 1.3 * next(factors, 1)}) == [(1.0, OLD), (1.3, NEW)]
 
 
 def test_unsuitable_programs_are_left_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -33,7 +34,7 @@ def test_unsuitable_programs_are_left_out(tmp_path: Path, monkeypatch: pytest.Mo
 
 def test_a_supported_python_is_found_on_the_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, code in (("python3.12", 0), ("python3", 1)):
-        (tmp_path / name).write_text(f"#!/bin/sh\necho 1\nexit {code}\n")
+        (tmp_path / name).write_text(f"#!/bin/sh\nwhile read line; do echo 1; done\nexit {code}\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.setattr(interpreter.sys, "executable", str(tmp_path / "python3"))
     monkeypatch.setattr(interpreter, "PLACES", ())
