@@ -27,6 +27,7 @@ import outcome
 import trio
 import trio._core._run as trio_run
 import trio._threads as trio_threads
+import trio._timeouts as trio_timeouts
 
 T = TypeVar("T")
 
@@ -252,6 +253,43 @@ def _link_in_order(status: Any) -> None:
     _link_status(status)
 
 
+class _Alarm:
+    """Stands for a cancel scope among trio's deadlines, and wakes a sleeping task."""
+
+    __slots__ = ("_registered_deadline", "_runner", "_task")
+
+    def __init__(self, deadline: float) -> None:
+        self._runner, self._task = trio_run.GLOBAL_RUN_CONTEXT.runner, trio_run.GLOBAL_RUN_CONTEXT.task
+        self._registered_deadline = deadline
+        self._runner.deadlines.add(deadline, self)
+
+    def remove(self, _: object = None) -> trio.lowlevel.Abort:
+        self._runner.deadlines.remove(self._registered_deadline, self)
+        self._registered_deadline = math.inf
+        return trio.lowlevel.Abort.SUCCEEDED
+
+    def cancel(self, _: object = None) -> None:
+        """Trio calls this at the deadline; newer versions call `_cancel`."""
+        self.remove()
+        self._runner.reschedule(self._task, outcome.Value(self._task))
+
+    _cancel = cancel
+
+
+_trio_sleep_until = trio.sleep_until
+_CANCEL_SOURCE = {"source": "unknown"} if hasattr(trio_run, "CancelReason") else {}
+
+
+async def _sleep_until(deadline: float) -> None:
+    """Sleep as trio does, with the same order of tasks.  Its cancel scope and exception would take a fifth of a simulation's time."""
+    if not deadline < math.inf:
+        await _trio_sleep_until(deadline)
+    task = await trio.lowlevel.wait_task_rescheduled(_Alarm(deadline).remove)
+    # A cancellation since the deadline counts.  Otherwise the addresses of an alarm and of a scope with the same deadline would decide.
+    if task._cancel_status.effectively_cancelled:
+        raise trio.Cancelled._create(**_CANCEL_SOURCE)
+
+
 def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object, heap: EventHeap | None = None, seed: int = 1) -> T:
     """Run a program in simulated time.  Raises its error, or the error of a scheduled call."""
     heap = heap or EventHeap()
@@ -268,11 +306,13 @@ def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object,
     trio_threads.start_thread_soon = _InThisThread(_run_without_a_thread, before[2])
     trio_run._ALLOW_DETERMINISTIC_SCHEDULING = True
     trio_run.CancelStatus.__attrs_post_init__ = _link_in_order
+    trio.sleep_until = trio_timeouts.sleep_until = _InThisThread(_sleep_until, _trio_sleep_until)
     try:
         result = trio.run(program, clock=clock)
     finally:
         trio_run.TheIOManager, trio_run._r, trio_threads.start_thread_soon, trio_run._ALLOW_DETERMINISTIC_SCHEDULING = before
         trio_run.CancelStatus.__attrs_post_init__ = _link_status
+        trio.sleep_until = trio_timeouts.sleep_until = _trio_sleep_until
     if heap.failure is not None:
         raise heap.failure
     return result  # type: ignore[return-value]

@@ -27,3 +27,12 @@ def test_the_result_or_error_of_a_worker_thread_reaches_its_task() -> None:
     assert run_in_simulated_time(trio.to_thread.run_sync, int, "7") == 7
     with pytest.raises(ValueError, match="seven"):
         run_in_simulated_time(trio.to_thread.run_sync, int, "seven")
+
+
+def test_a_scope_that_ends_with_a_sleep_cancels_it() -> None:
+    async def sleep_in_scope(limit_s: float) -> tuple[bool, float]:
+        with trio.move_on_after(limit_s) as scope:
+            await trio.sleep(2)
+        return scope.cancelled_caught, trio.current_time()
+
+    assert [run_in_simulated_time(sleep_in_scope, limit_s) for limit_s in (1, 2, 3)] == [(True, 1), (True, 2), (False, 2)]
