@@ -1,32 +1,43 @@
 """The `dsdb` command and its sub-commands.  Each is imported only when it is called: `dsdb sql` loads no server."""
 
 import gc
-import importlib
 import importlib.abc
 import os
 import sys
 import warnings
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 
+from dsdb.large_imports import import_without_collections
+
+
+class _Command(NamedTuple):
+    """Where a command is defined, and its line in the help."""
+
+    module: str
+    name: str
+    summary: str
+
+
 _COMMANDS = {
-    "start": ("dsdb.cli.start", "start_command"),
-    "init": ("dsdb.cli.deployment.init", "init_command"),
-    "sql": ("dsdb.cli.shell.command", "sql_command"),
-    "import": ("dsdb.cli.import_export", "import_command"),
-    "export": ("dsdb.cli.import_export", "export_command"),
-    "dump": ("dsdb.cli.import_export", "dump_command"),
-    "migrate": ("dsdb.cli.migrate.command", "migrate_command"),
-    "node": ("dsdb.cli.node_commands", "node_command"),
-    "range": ("dsdb.cli.range_commands", "range_command"),
-    "cert": ("dsdb.cli.cert", "cert_command"),
-    "debug": ("dsdb.cli.debug", "debug_group"),
-    "demo": ("dsdb.cli.demo.command", "demo_command"),
+    "start": _Command("dsdb.cli.start", "start_command", "Start a node: found a cluster, restart its own, or join one."),
+    "init": _Command("dsdb.cli.deployment.init", "init_command", "Found the cluster of nodes that were started with --wait-for-init."),
+    "sql": _Command("dsdb.cli.shell.command", "sql_command", "Run SQL on a cluster, or type it at a prompt."),
+    "import": _Command("dsdb.cli.import_export", "import_command", "Put rows of files into a table: all of them, or none."),
+    "export": _Command("dsdb.cli.import_export", "export_command", "Write a table or the result of a query to a file."),
+    "dump": _Command("dsdb.cli.import_export", "dump_command", "Write the schema and the rows of a database to a directory."),
+    "migrate": _Command("dsdb.cli.migrate.command", "migrate_command", "Move a running PostgreSQL database to dsdb, with a way back."),
+    "node": _Command("dsdb.cli.node_commands", "node_command", "List the nodes of a cluster; drain, decommission or recommission one."),
+    "range": _Command("dsdb.cli.range_commands", "range_command", "List the ranges of a cluster, look at one, spread those of a table."),
+    "cert": _Command("dsdb.cli.cert", "cert_command", "Make certificates for TLS."),
+    "debug": _Command("dsdb.cli.debug", "debug_group", "Look into a cluster, and repair what it cannot repair itself."),
+    "demo": _Command("dsdb.cli.demo.command", "demo_command", "Start a cluster on this machine, load real data, and kill a node."),
 }
-"""Name → module and object, in the order in which --help lists them."""
+"""In the order in which --help lists them."""
 _NODE_COMMANDS = ("start", "demo")
 """The commands that run nodes, which needs Linux or macOS."""
+_NOT_ON_WINDOWS = "Not available on Windows."
 
 
 class _NoPandas(importlib.abc.MetaPathFinder):
@@ -42,6 +53,10 @@ def _show_warning(message: Warning | str, *place: object, **others: object) -> N
     click.echo(f"WARNING: {message}", err=True)
 
 
+def _is_unavailable(name: str) -> bool:
+    return name in _NODE_COMMANDS and sys.platform == "win32"
+
+
 def _unavailable(name: str) -> click.Command:
     """Return a command that says that it does not work on Windows."""
 
@@ -49,7 +64,7 @@ def _unavailable(name: str) -> click.Command:
         raise click.ClickException("a node cannot run on Windows: start it on Linux or macOS, for instance in WSL")
 
     settings = {"ignore_unknown_options": True, "allow_extra_args": True}
-    return click.Command(name, context_settings=settings, callback=refuse, help="Not available on Windows.")
+    return click.Command(name, context_settings=settings, callback=refuse, help=_NOT_ON_WINDOWS)
 
 
 def prepare_process(*, uses_pandas: bool) -> None:
@@ -73,20 +88,20 @@ class _LazyGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(_COMMANDS)
 
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands without importing them."""
+        with formatter.section("Commands"):
+            formatter.write_dl([(name, _NOT_ON_WINDOWS if _is_unavailable(name) else each.summary) for name, each in _COMMANDS.items()])
+
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in _COMMANDS:
             return None
-        if cmd_name in _NODE_COMMANDS and sys.platform == "win32":
+        if _is_unavailable(cmd_name):
             return _unavailable(cmd_name)
-        module, name = _COMMANDS[cmd_name]
-        # Imports make objects that stay: collections among them find nothing, and took a fifth of the processor time of a node's start.
-        gc.disable()
-        try:
-            command: click.Command = getattr(importlib.import_module(module), name)
-            if cmd_name == "start":
-                gc.freeze()  # or the next two collections would visit all these objects, for a sixth of the start's time
-        finally:
-            gc.enable()
+        module, name, _ = _COMMANDS[cmd_name]
+        command: click.Command = getattr(import_without_collections(module), name)
+        if cmd_name == "start":
+            gc.freeze()  # or the next two collections would visit all these objects, for a sixth of the start's time
         return command
 
 

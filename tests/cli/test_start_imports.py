@@ -17,3 +17,9 @@ def test_no_command_imports_pandas() -> None:
     )
     done = subprocess.run([sys.executable, "-c", script], check=True, timeout=60, capture_output=True, text=True)
     assert done.stdout.split() == ["found", "1"]
+
+
+def test_the_help_imports_no_command() -> None:
+    script = "import sys\nfrom dsdb.cli.main import main\nmain(['--help'], standalone_mode=False)\nassert 'msgspec' not in sys.modules"
+    done = subprocess.run([sys.executable, "-c", script], check=True, timeout=60, capture_output=True, text=True)
+    assert "  start    Start a node" in done.stdout

@@ -29,6 +29,8 @@ for refused in (dsdb.connect, lambda: main(["start", "--store", folder], standal
 for words in (["export", "t", f"{folder}/t.csv", "--url", url], ["import", "u", f"{folder}/t.csv", "--create", "--url", url],
               ["node", "ls", url], ["--help"], ["sql", url, "-e", "SELECT count(*) FROM u", "--format", "csv"]):
     main(words, standalone_mode=False)
+for name in main.list_commands(None):
+    main([name, "--help"], standalone_mode=False)
 """
 
 
