@@ -26,6 +26,8 @@ TABLE_PREFIX = b"\x10"
 KEY_MAX = b"\xff\xff"
 SYSTEM_END = TABLE_PREFIX
 """End of the system range, and start of the tables."""
+INDEX_PREFIX_BYTES = 7
+"""The keys of an index share so many bytes, which tell it from other indexes if ids are small."""
 
 
 class Span(NamedTuple):

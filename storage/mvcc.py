@@ -21,15 +21,15 @@ Not here: the timestamps at which a txn may write (`dsdb.store`); columnar block
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import repeat
-from operator import add
+from itertools import groupby, repeat
+from operator import add, itemgetter
 from typing import Protocol
 
 from msgspec.structs import astuple
 
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import INDEX_PREFIX_BYTES, Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import (
     DELTA,
@@ -73,6 +73,7 @@ _RULED_OUT_MIN = 4
 _STANDING_CHUNK_ROWS = 128
 _STANDING_BYTES_MAX = 1 << 20
 """Bytes of values that a scan in `key_states` may read before it gives up and seeks each key."""
+_index_of = itemgetter(slice(INDEX_PREFIX_BYTES))
 
 
 # ---- Point reads ----
@@ -177,9 +178,11 @@ def key_state(reader: Reader, key: bytes) -> KeyState:
 
 
 def key_states(reader: Reader, keys: Sequence[bytes]) -> list[KeyState]:
-    """Return the `key_state` of each key.  The keys must ascend.  If there is little between them, this costs one scan."""
+    """Return the `key_state` of each key.  The keys must ascend.  Those of one index cost one scan if there is little between them."""
     if len(keys) <= _SEEKS_MAX:
         return [key_state(reader, key) for key in keys]
+    if _index_of(keys[0]) != _index_of(keys[-1]):
+        return [state for _, some in groupby(keys, _index_of) for state in key_states(reader, list(some))]
     entries: dict[bytes, tuple[bytes, bytes]] = {}
     found: dict[bytes, bytes] = {}
     rows = taken = 0

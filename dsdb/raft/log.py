@@ -1,4 +1,4 @@
-"""One replica's log: entries in storage, and a tail in memory of entries that are not durable yet or not returned for applying yet.
+"""One replica's log: entries in storage, and the newest ones in memory too, in the tail.
 
        base_index      applied ≤ applying ≤ commit          last_index
     ───────┤───────────────┼─────────┼─────────┼─────────────────┤
@@ -10,15 +10,25 @@ Invariants:
 - Entries at or below `commit` are never truncated.
 - `generation` grows with every truncation, restore, and change of term or vote.  A durability mark counts only in the generation in which
   `ready()` returned it, because an entry may be truncated and appended again, equal, while an old sync still runs.
-- The tail holds every entry above min(stable, applying), so the fast path never reads entries back from storage.
+- The tail holds every entry above min(stable, applying), and earlier ones while it is small.  So only a replica that lags, or has just
+  started, needs entries from storage.
 
 Not here: the rules for appending (`leading`, `following`), and the bytes on disk (the store, behind `LogStorage`).
 """
 
 from collections.abc import Sequence
+from operator import attrgetter
 
 from dsdb.raft.messages import Entry, SnapshotMetadata
 from dsdb.raft.storage import LogStorage
+
+ENTRY_OVERHEAD_BYTES = 64
+_data_of, _kind_of = attrgetter("data"), attrgetter("kind")
+
+
+def size_of(entries: Sequence[Entry]) -> int:
+    """Return about how many bytes some entries take."""
+    return sum(map(len, map(_data_of, entries))) + ENTRY_OVERHEAD_BYTES * len(entries)
 
 
 class RaftLog:
@@ -27,6 +37,8 @@ class RaftLog:
     __slots__ = (
         "_storage",
         "_tail",
+        "_tail_bytes",
+        "_tail_bytes_max",
         "_tail_from",
         "applied",
         "applying",
@@ -34,6 +46,7 @@ class RaftLog:
         "base_term",
         "commit",
         "generation",
+        "last_change",
         "last_index",
         "last_term",
         "snapshot",
@@ -41,7 +54,7 @@ class RaftLog:
         "writing",
     )
 
-    def __init__(self, storage: LogStorage, *, commit: int, applied: int) -> None:
+    def __init__(self, storage: LogStorage, *, commit: int, applied: int, tail_bytes_max: int = 0) -> None:
         self._storage = storage
         self.base_index = storage.first_index() - 1  # the entry before the first; its index and term are known, its data is not
         self.base_term = storage.term(self.base_index)
@@ -52,10 +65,13 @@ class RaftLog:
         self.applying = applied  # highest index returned for applying
         self.writing = self.last_index  # highest index returned for writing
         self.stable = self.last_index  # highest index that is durable here
+        self.last_change = self.last_index  # no later entry changes the membership
         self.generation = 0  # see the invariants
         self.snapshot: SnapshotMetadata | None = None  # installed, not yet returned by `ready()`
         self._tail: list[Entry] = []
         self._tail_from = self.last_index + 1  # index of _tail[0]
+        self._tail_bytes = 0
+        self._tail_bytes_max = tail_bytes_max  # above this, entries leave the tail as soon as they may
         assert self.base_index <= applied <= self.commit <= self.last_index, (self.base_index, applied, self.commit, self.last_index)
 
     def term(self, index: int) -> int:
@@ -107,10 +123,13 @@ class RaftLog:
     def append(self, entries: Sequence[Entry]) -> None:
         """Append entries that follow the last one directly."""
         assert entries[0].index == self.last_index + 1, (entries[0].index, self.last_index)
-        self._tail.extend(entries)
+        self._tail += entries
+        self._tail_bytes += size_of(entries)
         last = entries[-1]
         self.last_index = last.index
         self.last_term = last.term
+        if any(map(_kind_of, entries)):
+            self.last_change = last.index
 
     def merge(self, prev_index: int, prev_term: int, entries: Sequence[Entry]) -> bool:
         """Append a leader's entries after (prev_index, prev_term), and truncate conflicting ones.  Return False if this log has no such
@@ -143,6 +162,7 @@ class RaftLog:
         else:
             self._tail.clear()
             self._tail_from = index
+        self._tail_bytes = size_of(self._tail)
         self.last_index = index - 1
         self.last_term = self._tail[-1].term if self._tail else self.term_below(index)
         self.writing = min(self.writing, index - 1)
@@ -155,8 +175,7 @@ class RaftLog:
 
     def restore(self, snapshot: SnapshotMetadata) -> None:
         """Replace the whole log with a snapshot."""
-        self._tail.clear()
-        self._tail_from = snapshot.index + 1
+        self._tail, self._tail_from, self._tail_bytes = [], snapshot.index + 1, 0
         self.base_index = self.last_index = self.commit = self.applying = self.writing = snapshot.index
         self.base_term = self.last_term = snapshot.term
         self.stable = min(self.stable, self.applied)
@@ -171,7 +190,7 @@ class RaftLog:
         self.base_index = self.applying = self.applied = snapshot.index
         self.base_term = snapshot.term
         self.snapshot = snapshot
-        self._trim()
+        self._drop_up_to(snapshot.index)
 
     # --- the marks ---------------------------------------------------------------------------------------------------------------------
 
@@ -185,19 +204,15 @@ class RaftLog:
 
     def take_unwritten(self) -> tuple[Entry, ...]:
         """Return the entries to write, each of them once."""
-        if self.writing == self.last_index:
-            return ()
-        low = self.writing + 1 - self._tail_from
-        self.writing = self.last_index
-        return tuple(self._tail[low:] if low else self._tail)
+        low, self.writing = self.writing + 1 - self._tail_from, self.last_index
+        return tuple(self._tail[low:])
 
     def take_committed(self, bytes_max: int) -> tuple[Entry, ...]:
-        """Return committed entries to apply, each of them once, at most `bytes_max` at a time."""
-        if self.applying >= self.commit:
-            return ()
+        """Return committed entries to apply, each of them once, at most `bytes_max` at a time.  There must be some."""
         entries = self.entries(self.applying + 1, self.commit + 1, bytes_max)
         self.applying = entries[-1].index
-        self._trim()
+        if self._tail_bytes > self._tail_bytes_max:
+            self._trim()
         return entries
 
     def synced(self, index: int, generation: int) -> bool:
@@ -206,6 +221,7 @@ class RaftLog:
             return False
         if index > self.stable:
             self.stable = index
+        if self._tail_bytes > self._tail_bytes_max:
             self._trim()
         return True
 
@@ -221,10 +237,20 @@ class RaftLog:
             assert base <= self.applied, f"log compacted to {base}, but only {self.applied} are applied"
             self.base_term = self.term(base)
             self.base_index = base
+            self._drop_up_to(base)
 
     def _trim(self) -> None:
-        """Remove entries from the tail that are durable and were returned for applying."""
-        keep_from = (self.stable if self.stable < self.applying else self.applying) + 1
-        if keep_from > self._tail_from:
-            del self._tail[: keep_from - self._tail_from]
-            self._tail_from = keep_from
+        """Shorten the tail to half of its limit, so that the rest is rarely moved."""
+        index, excess = self._tail_from - 1, self._tail_bytes - self._tail_bytes_max // 2
+        for entry in self._tail[: max(min(self.stable, self.applying) - index, 0)]:
+            if excess <= 0:
+                break
+            index, excess = entry.index, excess - len(entry.data) - ENTRY_OVERHEAD_BYTES
+        self._drop_up_to(index)
+
+    def _drop_up_to(self, index: int) -> None:
+        """Remove entries from the tail, as far as they are durable and were returned for applying."""
+        count = max(min(index, self.stable, self.applying) + 1 - self._tail_from, 0)
+        self._tail_bytes -= size_of(self._tail[:count])
+        del self._tail[:count]
+        self._tail_from += count

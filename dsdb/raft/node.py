@@ -15,6 +15,8 @@ Not here: the roles (`following`, `leading`, `election`).
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from dsdb.raft.election import Election
 from dsdb.raft.joint_consensus import check_change
 from dsdb.raft.messages import (
@@ -252,33 +254,35 @@ class RaftNode(Election):
             self._send_appends()
         if self._heartbeats_due:
             self._send_heartbeats()
-        snapshot, log.snapshot = log.snapshot, None
         entries = log.take_unwritten() if log.writing != log.last_index else ()
-        hard_state = None
-        stable = None
-        if entries or self._is_hard_dirty or snapshot is not None:
-            # Write the commit index with every write of entries.  A replica that holds an entry then knows, even after a crash, all
-            # membership changes that were committed before the entry was proposed, and does not campaign before it has applied them.
-            if self._is_hard_dirty or log.commit != self._hard_commit:
-                hard_state = self._hard_state()
-            stable = (log.last_index, log.generation)
         committed = log.take_committed(self.config.apply_bytes_max) if log.applying < log.commit else ()
         for entry in committed if self._uncommitted_bytes else ():
             self._uncommitted_bytes = max(0, self._uncommitted_bytes - len(entry.data))
-        messages, self._messages = self._messages, ()
-        after_sync, self._after_sync = self._after_sync, ()
-        read_states, self._read_states = self._read_states, ()
-        return Ready(
-            hard_state=hard_state,
-            snapshot=snapshot,
+        ready = Ready(
             entries=entries,
-            stable=stable,
-            messages=messages,
-            messages_after_sync=after_sync,
+            stable=(log.last_index, log.generation) if entries else None,
+            messages=self._messages,
+            messages_after_sync=self._after_sync,
             committed=committed,
-            read_states=read_states,
-            role_change=self._take_role_change() if self._is_role_dirty else None,
         )
+        self._messages = self._after_sync = ()
+        if self._is_hard_dirty or self._is_role_dirty or self._read_states or log.snapshot or self._hard_commit < log.last_change:
+            return self._with_state(ready)
+        return ready
+
+    def _with_state(self, ready: Ready) -> Ready:
+        """Add the effects that plain replication does not have."""
+        log, hard_state, stable = self.log, None, None
+        snapshot, log.snapshot = log.snapshot, None
+        if ready.entries or self._is_hard_dirty or snapshot is not None:
+            # Entries go with the commit index until that covers all membership changes.  A replica that holds an entry then knows, even
+            # after a crash, those that were committed before the entry was proposed, and does not campaign before it has applied them.
+            if self._is_hard_dirty or log.commit != self._hard_commit:
+                hard_state = self._hard_state()
+            stable = (log.last_index, log.generation)
+        read_states, self._read_states = self._read_states, ()
+        role_change = self._take_role_change() if self._is_role_dirty else None
+        return replace(ready, hard_state=hard_state, snapshot=snapshot, stable=stable, read_states=read_states, role_change=role_change)
 
     def _take_role_change(self) -> RoleChange:
         self._is_role_dirty = False
@@ -293,17 +297,20 @@ class RaftNode(Election):
         if ready.committed:
             self.applied(ready.committed[-1].index)
 
-    def synced(self, index: int, generation: int) -> None:
-        """Report that the writes up to a `Ready.stable` mark are durable.
+    def synced(self, index: int, generation: int) -> bool:
+        """Report that the writes up to a `Ready.stable` mark are durable.  Return whether that may have effects.
 
         Marks from before a truncation or a change of term or vote are ignored.  The mark of a later Ready covers the entries that remain.
         """
-        if not self.log.synced(index, generation):
-            return
+        if not self.log.synced(index, generation) or self.role is Role.FOLLOWER:
+            return False
         if self.role is Role.LEADER:
+            commit = self.log.commit
             self._own_log_synced()
-        elif self.role is Role.CANDIDATE:
+            return self.log.commit > commit
+        if self.role is Role.CANDIDATE:
             self._own_vote_synced()
+        return True
 
     def applied(self, index: int) -> None:
         """Report that all entries up to `index` are applied."""

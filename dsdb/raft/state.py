@@ -27,7 +27,8 @@ from dsdb.raft.storage import LogStorage
 class RaftState:
     """The fields of a replica, and the transitions that all roles share."""
 
-    def __init__(self, replica: ReplicaId, config: RaftConfig, storage: LogStorage, chance: random.Random) -> None:
+    def __init__(self, replica: ReplicaId, config: RaftConfig, storage: LogStorage, chance: random.Random, tail_bytes_max: int = 0) -> None:
+        """tail_bytes_max: how much of the log may stay in memory after it was applied."""
         hard, membership, applied = storage.initial_state()
         self.replica = replica
         self.config = config
@@ -39,7 +40,7 @@ class RaftState:
         self.followed = NO_REPLICA  # the last acknowledged leader, which a promise of this replica's store may protect
         self.followed_term = 0  # term in which `followed` was last acknowledged
         self.handed_over_term = 0  # the last term in which this replica led and then told a successor to campaign
-        self.log = RaftLog(storage, commit=hard.commit, applied=applied)
+        self.log = RaftLog(storage, commit=hard.commit, applied=applied, tail_bytes_max=tail_bytes_max)
         self._chance = chance
 
         # Elections.

@@ -10,7 +10,8 @@ Invariants:
 - The gateway never aborts the record without recovery, because that node may already have shown the writes to others.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import TypeAlias
 
 import msgspec
@@ -37,7 +38,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.isolation.checks import Checks
+from dsdb.txn.isolation.checks import Check, Checks
 from dsdb.txn.sender import Groups, Sender
 
 TRIES_MAX = 2
@@ -45,6 +46,7 @@ TRIES_MAX = 2
 _OF_TRANSACTION = BelowThreshold | Conflict | DeadlinePassed | IntentInTheWay | KeyExists | LockNotAvailable
 """Errors that any other way to commit would give too."""
 
+_low_of = attrgetter("low")
 _Groups: TypeAlias = Sequence[tuple[CachedRange | None, Sequence[bytes]]]
 
 
@@ -83,13 +85,10 @@ class NodeCommit(msgspec.Struct, eq=False):
                 far.keys |= {key: unchanged[key] for key in keys if key in unchanged}
                 far.present |= {key: present[key] for key in keys if key in present}
                 continue
-            for key in keys:
-                if key in writes:
-                    part.writes.append(writes[key])
-                if key in unchanged:
-                    part.unchanged.append((key, unchanged[key].low))
-                if key in present:
-                    part.present.append((key, present[key].low))
+            part.writes.extend(filter(None, map(writes.get, keys)))
+            part.unchanged.extend(_lows(unchanged, keys))
+            if present:
+                part.present.extend(_lows(present, keys))
         for span, check in checks.spans.items():
             entry = router.cache.lookup(span.start)
             if entry is not None and span.end <= entry.end_key and (part := self._part_at(entry)) is not None:
@@ -187,3 +186,8 @@ class NodeCommit(msgspec.Struct, eq=False):
             await self._cleaner.clean_up(CleanupJob(meta, keys, reply.ts, is_recorded=True))
         self.is_refused, self.is_recovered = reply.ts is None, True
         return None if reply.ts is None else CommitReply(reply.ts)
+
+
+def _lows(checks: Mapping[bytes, Check], keys: Sequence[bytes]) -> Iterator[tuple[bytes, Timestamp]]:
+    """Pair those keys that have a check with its low."""
+    return zip(filter(checks.__contains__, keys), map(_low_of, filter(None, map(checks.get, keys))))

@@ -26,7 +26,7 @@ from dsdb.storage.columnar.format.directory_entry import first_key_of
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import index_span_of
+from dsdb.storage.keys import INDEX_PREFIX_BYTES, index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, TOMBSTONE, VALUE, Newest, decode_intent
 
@@ -37,8 +37,6 @@ VALUE_BYTES_MAX = 64 << 10
 EVICTED_AT_ONCE = 16
 _ENTRY_BYTES, _INTENT_BYTES = 220, 400
 """Memory of an entry, and of an intent, beside keys and values."""
-_PREFIX_BYTES = 7
-"""The keys of an index share so many bytes, which tell it from other indexes if ids are small."""
 _INDEX = Family.INDEX
 
 
@@ -64,7 +62,7 @@ class RowCache:
 
     def peek(self, keys: Sequence[bytes]) -> list[Newest | None]:
         """Return the states of keys, as far as they are cached."""
-        return [self._recent.get(key) or self._older.get(key) for key in keys]
+        return list(map(self._recent.get, keys, map(self._older.get, keys)))
 
     def newest(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, *, has_blocks: bool = True) -> list[Newest]:
         """Return the states of keys, in the same order, and cache them.  since, has_blocks: as for `point_reads.newest`."""
@@ -94,7 +92,7 @@ class RowCache:
             is_small = len(state.value or b"") <= VALUE_BYTES_MAX and (state.intent is None or not state.intent.sequence)
             if is_small and state is not point_reads.PERHAPS_DELETED:
                 kept[key] = state
-                self._prefixes.add(key[:_PREFIX_BYTES])
+                self._prefixes.add(key[:INDEX_PREFIX_BYTES])
         self._recent |= kept
         self.size_bytes += _size_bytes(kept)
         self._evict()

@@ -72,8 +72,8 @@ class ForgetsVote(RaftNode):
 class CountsStaleSync(RaftNode):
     """A fsync completion counts although the log was truncated since."""
 
-    def synced(self, index: int, generation: int) -> None:
-        super().synced(min(index, self.log.last_index), self.log.generation)
+    def synced(self, index: int, generation: int) -> bool:
+        return super().synced(min(index, self.log.last_index), self.log.generation)
 
 
 class CountsOldTerms(RaftNode):

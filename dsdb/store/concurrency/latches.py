@@ -91,19 +91,14 @@ class Latches:
         return None if self._all and self._conflicts(latch) else self._enter(latch)
 
     def _enter(self, latch: Latch) -> Latch:
-        for key in latch.keys:
-            self._last_writer[key] = latch
+        self._last_writer |= dict.fromkeys(latch.keys, latch)
         if latch.write_spans or latch.read_spans:
             self._with_spans[id(latch)] = latch
         self._all[id(latch)] = latch
         return latch
 
     def _conflicts(self, latch: Latch) -> list[Latch]:
-        found: dict[int, Latch] = {}
-        for key in latch.keys:
-            earlier = self._last_writer.get(key)
-            if earlier is not None:
-                found[id(earlier)] = earlier
+        found = {id(earlier): earlier for earlier in filter(None, map(self._last_writer.get, latch.keys))}
         for earlier in self._with_spans.values():
             if id(earlier) not in found and latch.writes_in(*earlier.write_spans, *earlier.read_spans):
                 found[id(earlier)] = earlier
@@ -143,7 +138,9 @@ class Latches:
             self._withdraw(latch)
             return
         last_writer = self._last_writer
-        for key in latch.keys:
+        if not self._all:
+            last_writer.clear()
+        for key in latch.keys if last_writer else ():
             if last_writer.get(key) is latch:
                 del last_writer[key]
         if not (latch.blocks or latch.waiters):

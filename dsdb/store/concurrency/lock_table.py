@@ -437,11 +437,13 @@ class LockTable:
             # No pack has the mode KEY SHARE, so each conflicts with every write.
             for pack in self._packed.of_others_in(attempt, Span(ordered[0], key_after(ordered[-1]))):
                 packed.update(held_among(pack, ordered))
-        found, alone = [], (attempt,)
-        for key, value in zip(keys, values):
-            if key in packed or (self._holders.get(key, alone) != alone and self._conflicting(attempt, key, mode_of_write(value))):
-                found.append(key)
-        return found
+        if not packed and {None, (attempt,)}.issuperset(map(self._holders.get, keys)):
+            return []
+        return [
+            key
+            for key, value in zip(keys, values)
+            if key in packed or (key in self._holders and self._conflicting(attempt, key, mode_of_write(value)))
+        ]
 
     def has_all(self, attempt: AttemptId, keys: Sequence[bytes]) -> bool:
         """Return whether an attempt has locks on all these keys (ascending)."""

@@ -15,6 +15,7 @@ Invariants:
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import repeat
+from operator import attrgetter, itemgetter
 from typing import Any, TypeAlias
 
 import msgspec
@@ -73,6 +74,8 @@ Started: TypeAlias = Reply | Pending[Reply] | None
 """The reply to a request, or to the command that it has proposed; None if it has to wait before that, and has had no effect."""
 Starter: TypeAlias = Callable[[Replica, Any], Started]
 """Evaluates one type of write without waiting.  Raises IntentConflict, KvError."""
+
+_ts_of, _intent_of, _must_be_absent = attrgetter("ts"), attrgetter("intent"), attrgetter("must_be_absent")
 
 
 class CommitLookup(msgspec.Struct, frozen=True, gc=False):
@@ -425,20 +428,20 @@ def bound_of_writes(
     """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of each key's newest version, and the first key that
     exists and must be absent.  Raises IntentConflict.
     """
-    newest: dict[bytes, Timestamp] = {}
-    existing: bytes | None = None
+    states = dict(zip(keys, replica.rows.key_states(keys)))
     met = replica.machine.provisional.foreign_at(keys, None)
-    for write, state in zip(writes, replica.rows.key_states(keys)):
-        if (intent := state.intent) is not None:
-            if (resolved := replica.state_after_cleanup(write.key, intent)) is None:
-                met.append((write.key, intent))
-                continue
-            state = resolved
-        newest[write.key] = state.ts
-        if write.must_be_absent and state.is_there and existing is None:
-            existing = write.key
+    for key, intent in filter(itemgetter(1), zip(keys, list(map(_intent_of, states.values())))):
+        if (resolved := replica.state_after_cleanup(key, intent)) is None:
+            met.append((key, intent))
+        else:
+            states[key] = resolved
     if met:
         raise IntentConflict(met, ts, is_write=True)
+    newest, existing = dict(zip(keys, map(_ts_of, states.values()))), None
+    for write in filter(_must_be_absent, writes):
+        if states[write.key].is_there:
+            existing = write.key
+            break
     bound, newest_ts = replica.cache.bound(keys, ts, attempt), max(newest.values())
     return max(bound, newest_ts) if newest_ts >= ts else bound, newest, existing
 

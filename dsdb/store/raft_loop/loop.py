@@ -342,11 +342,9 @@ class RaftLoop:
     def _synced(self, unsynced: _Unsynced) -> None:
         marks, held = unsynced
         self.syncs += 1
-        for range_id in sorted(marks):
-            if (replica := self._replicas.get(range_id)) is not None:
-                replica.raft.synced(*marks[range_id])
-                if replica.raft.has_ready:
-                    self._dirty.add(range_id)
+        for range_id, mark in sorted(marks.items()):
+            if (replica := self._replicas.get(range_id)) is not None and replica.raft.synced(*mark):
+                self._dirty.add(range_id)
         if held:
             self.outbox.add(held)
 
@@ -476,7 +474,7 @@ class RaftLoop:
         has_changed = False
         last = 0
         while queue:
-            if len(batch) > TURN_CHANGES or batch.size_bytes > TURN_BYTES:
+            if batch.size_bytes > TURN_CHANGES and (batch.size_bytes > TURN_BYTES or len(batch) > TURN_CHANGES):
                 self._has_more = True
                 break
             entry = queue[0]
@@ -591,7 +589,7 @@ class RaftLoop:
 
     def truncate(self, replica: Replica, up_to: int) -> None:
         """Delete applied entries of a log, with the next turn's batch."""
-        replica.log.truncate(self._batch, up_to)
+        replica.log.truncate(self._batch, up_to, replica.raft.log.term(up_to))
         self._after_write.append(replica.raft.compacted)
         self._dirty.add(replica.range_id)
 
@@ -602,7 +600,7 @@ class RaftLoop:
         self._events.on_role(replica, replica.raft.step_down())
         detail = AmbiguousResult(f"range {replica.range_id} was given up by a store whose disk refuses writes")
         for proposal in (*replica.pending.values(), *[proposal for one, proposal in self._unwritten if one is replica]):
-            proposal.waiter.fail(detail)
+            proposal.fail(detail)
 
     def forget(self, range_id: RangeId) -> None:
         """Drop the loop's state of a replica that was removed."""

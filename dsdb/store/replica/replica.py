@@ -18,7 +18,6 @@ import math
 from collections.abc import Sequence
 from functools import cached_property
 
-import msgspec
 from msgspec.structs import replace
 
 from dsdb.kv.descriptor import RangeDescriptor
@@ -72,13 +71,12 @@ from dsdb.store.state.stored_state import ReplicaKeys, ReplicatedState, log_pref
 log = logging.getLogger("dsdb.store")
 
 
-class Proposal(msgspec.Struct, eq=False):
-    """A command that was proposed and is not applied yet."""
+class Proposal(Waiter[Reply]):
+    """A command that was proposed, and its reply once it is applied."""
 
     term: int
     command: Command
     latch: Latch | None
-    waiter: Waiter[Reply]
     proposed_at: float
     steps: Sequence[CleanupStep] = ()
     """The clean-up that the command carries."""
@@ -115,7 +113,7 @@ class Replica(Leaseholder):
         self.keys = ReplicaKeys(self.range_id)
         engine = context.engine
         self.log = self._open_log(state)
-        self.raft = RaftNode(replica_id, context.config.raft, self.log, context.chance)
+        self.raft = RaftNode(replica_id, context.config.raft, self.log, context.chance, context.config.log_cache_bytes_max)
         self.machine = StateMachine(engine, self.keys, state)
         self.pending: dict[int, Proposal] = {}
         """Log index → the command that this store proposed there, in its current term or an earlier one."""
@@ -194,8 +192,7 @@ class Replica(Leaseholder):
     def _open_log(self, state: ReplicatedState) -> ReplicaLog:
         engine, keys = self.context.engine, self.keys
         initial = read_hard_state(engine, keys), state.membership, read_applied(engine, keys).index
-        cache_bytes_max = self.context.config.log_cache_bytes_max
-        return ReplicaLog(engine, log_prefix(self.range_id), keys, initial=initial, cache_bytes_max=cache_bytes_max)
+        return ReplicaLog(engine, log_prefix(self.range_id), keys, initial=initial)
 
     # ---- Where things are ----
 
@@ -481,12 +478,12 @@ class Replica(Leaseholder):
             self._require_disks(command)
         if len(self.pending) >= self.context.config.proposals_max:
             raise KvError(Unavailable(f"range {self.range_id} has too many commands in progress"))
-        if not (isinstance(command, CARRIERS) and self.cleanups.queued):
+        if not (self.cleanups.queued and isinstance(command, CARRIERS)):
             return self._await(self.raft.propose(encode_command(command)), command, latch)
         command = replace(command, cleanup=self.cleanups.effects())
-        waiter = self._await(self.raft.propose(encode_command(command)), command, latch)
-        self.pending[self.raft.log.last_index].steps = self.cleanups.take()
-        return waiter
+        proposal = self._await(self.raft.propose(encode_command(command)), command, latch)
+        proposal.steps = self.cleanups.take()
+        return proposal
 
     def _require_disks(self, command: Command) -> None:
         """Raise KvError unless a quorum of disks takes a command."""
@@ -514,19 +511,18 @@ class Replica(Leaseholder):
             raise KvError(Unavailable(f"the change of replicas does not fit: {error}")) from None
         return self._await(placed, command, None)
 
-    def _await(self, placed: tuple[int, int] | None, command: Command, latch: Latch | None) -> "Waiter[Reply]":
+    def _await(self, placed: tuple[int, int] | None, command: Command, latch: Latch | None) -> Proposal:
         if placed is None:
             if self.is_leader:
                 raise KvError(Unavailable(f"range {self.range_id} takes no commands now"))
             raise KvError(self.lease_error())
         index, term = placed
-        waiter: Waiter[Reply] = Waiter()
         context = self.context
         now = context.clock.now()
-        self.pending[index] = Proposal(term, command, latch, waiter, now)
-        context.deadlines.add(waiter, now, context.config.proposal_timeout_s, self._not_applied)
+        proposal = self.pending[index] = Proposal(term, command, latch, now)
+        context.deadlines.add(proposal, now, context.config.proposal_timeout_s, self._not_applied)
         context.on_proposal(self, command, now)
-        return waiter
+        return proposal
 
     @cached_property
     def _not_applied(self) -> KvErrorDetail:
@@ -557,9 +553,9 @@ class Replica(Leaseholder):
             for attempt in attempts_ended_by(command):
                 self.locks.release(attempt, now)
         if is_error(result):
-            proposal.waiter.fail(result)  # type: ignore[arg-type]  # is_error has looked
+            proposal.fail(result)  # type: ignore[arg-type]  # is_error has looked
         else:
-            proposal.waiter.settle(result)  # type: ignore[arg-type]  # as above
+            proposal.settle(result)  # type: ignore[arg-type]  # as above
 
     def take_proposal(self, index: int, term: int) -> Proposal | None:
         """Remove and return our proposal at a log index that is now committed in `term`.

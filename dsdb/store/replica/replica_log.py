@@ -1,23 +1,19 @@
-"""A range's Raft log in the engine, with its newest entries cached in memory.
-
-    │ truncated │ in the engine only │ in the engine and in memory │
-                ^ first_index        ^ start of the cache          ^ last_index
+"""A range's Raft log in the engine.  The Raft core has the newest entries in memory (`dsdb.raft.log`), and reads only older ones here.
 
 Invariants:
 - Appended entries are in a batch that is written before the core is used again.
-- An entry leaves the cache only at a later append, so it is in the engine by then.
 - Reads of the engine start at an existing entry, never at the tombstones of a truncation before it.
 """
 
 import msgspec
 
+from dsdb.raft.log import ENTRY_OVERHEAD_BYTES
 from dsdb.raft.messages import Entry, HardState, Membership
 from dsdb.storage.engine.port import Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.store.state.stored_state import META, RAFT, LogStart, ReplicaKeys, encode, read_log_start
 
 _entry_decoder = msgspec.msgpack.Decoder(Entry)
-_ENTRY_OVERHEAD_BYTES = 64
 _PART_BYTES = 32 << 10
 """The size of the log is known in parts of at least this."""
 
@@ -25,23 +21,14 @@ _PART_BYTES = 32 << 10
 class ReplicaLog:
     """Implements `raft.storage.LogStorage`."""
 
-    def __init__(
-        self, engine: Reader, prefix: bytes, keys: ReplicaKeys, *, initial: tuple[HardState, Membership, int], cache_bytes_max: int
-    ) -> None:
+    def __init__(self, engine: Reader, prefix: bytes, keys: ReplicaKeys, *, initial: tuple[HardState, Membership, int]) -> None:
         self._engine = engine
         self._prefix = prefix
         self._keys = keys
         self._initial = initial
-        self._cache_bytes_max = cache_bytes_max
         self._start: LogStart = read_log_start(engine, keys)
-        self._cache: list[Entry] = []
-        """The newest entries, up to `last_index()`.  May be empty while the log is not."""
-        self._cache_bytes = 0
         last = engine.last(RAFT, self._key(self._start.index + 1), self._prefix + b"\xff" * 8)
         self._last = self._start.index if last is None else int.from_bytes(last[0][8:], "big")
-        if last is not None:
-            self._cache.append(self._decode(last[1], self._last))
-            self._cache_bytes = self._bytes_of(self._cache[0])
         self.bytes = 0
         """Bytes appended since the store started or the log was last truncated; decides when to truncate next."""
         self._parts: list[tuple[int, int]] = []
@@ -53,10 +40,6 @@ class ReplicaLog:
 
     def _key(self, index: int) -> bytes:
         return self._prefix + index.to_bytes(8, "big")
-
-    @staticmethod
-    def _bytes_of(entry: Entry) -> int:
-        return len(entry.data) + _ENTRY_OVERHEAD_BYTES
 
     @staticmethod
     def _decode(stored: bytes, index: int) -> Entry:
@@ -84,27 +67,14 @@ class ReplicaLog:
 
     def term(self, index: int) -> int:
         """Return the term of an entry, or of the last truncated one."""
-        cache = self._cache
-        if cache and index >= cache[0].index:
-            return cache[index - cache[0].index].term
         if index == self._start.index:
             return self._start.term
-        return self._read(index, index + 1, 1)[0].term
+        if (stored := self._engine.get(RAFT, self._key(index))) is None:
+            raise CorruptionError(f"log entry {index} is missing")
+        return self._decode(stored, index).term
 
     def entries(self, low: int, high: int, bytes_max: int) -> tuple[Entry, ...]:
         """Return entries [low, high) up to `bytes_max` bytes of data, but at least one."""
-        cache = self._cache
-        if not cache or low < cache[0].index:
-            return tuple(self._read(low, min(high, cache[0].index) if cache else high, bytes_max))
-        offset = cache[0].index
-        taken = 0
-        for position in range(low - offset, high - offset):
-            taken += len(cache[position].data)
-            if taken > bytes_max and position > low - offset:
-                return tuple(cache[low - offset : position])
-        return tuple(cache[low - offset : high - offset])
-
-    def _read(self, low: int, high: int, bytes_max: int) -> list[Entry]:
         found: list[Entry] = []
         taken = 0
         for _keys, values in self._engine.scan(RAFT, self._key(low), self._key(high), chunk_rows=256):
@@ -112,11 +82,11 @@ class ReplicaLog:
                 entry = self._decode(stored, low + len(found))
                 taken += len(entry.data)
                 if found and taken > bytes_max:
-                    return found
+                    return tuple(found)
                 found.append(entry)
         if len(found) != high - low:
             raise CorruptionError(f"log entries {low + len(found)} to {high - 1} are missing")
-        return found
+        return tuple(found)
 
     # ---- Size ----
 
@@ -142,48 +112,21 @@ class ReplicaLog:
 
     def append(self, batch: WriteBatch, entries: tuple[Entry, ...]) -> None:
         """Put entries into a batch, replacing all entries from the first one's index on."""
-        first = entries[0].index
-        cache = self._cache
-        if self._cache_bytes > self._cache_bytes_max:
-            self._evict()
-        if first <= self._last:
-            batch.delete_range(RAFT, self._key(first), self._key(self._last + 1))
-            if cache and first <= cache[0].index:
-                cache.clear()
-                self._cache_bytes = 0
-            else:
-                keep = first - cache[0].index if cache else 0
-                self._cache_bytes -= sum(self._bytes_of(entry) for entry in cache[keep:])
-                del cache[keep:]
+        if entries[0].index <= self._last:
+            batch.delete_range(RAFT, self._key(entries[0].index), self._key(self._last + 1))
         for entry in entries:
             batch.put(RAFT, self._key(entry.index), encode(entry))
-            size = len(entry.data) + _ENTRY_OVERHEAD_BYTES
-            self._cache_bytes += size
-            self.bytes += size
-        cache += entries
+            self.bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
         self._last = entries[-1].index
         if self.bytes - self._parted_bytes >= _PART_BYTES:
             self._parts.append((self._last, self.bytes - self._parted_bytes))
             self._parted_bytes = self.bytes
 
-    def _evict(self) -> None:
-        # Drop half at a time, so that the rest is rarely moved.
-        drop = 0
-        while self._cache_bytes > self._cache_bytes_max // 2 and drop < len(self._cache) - 1:
-            self._cache_bytes -= self._bytes_of(self._cache[drop])
-            drop += 1
-        del self._cache[:drop]
-
-    def truncate(self, batch: WriteBatch, index: int) -> None:
-        """Delete the entries up to `index`, all of which are applied."""
-        term = self.term(index)
+    def truncate(self, batch: WriteBatch, index: int, term: int) -> None:
+        """Delete the entries up to the one with this index and term, all of which are applied."""
         batch.delete_range(RAFT, self._key(self._start.index + 1), self._key(index + 1))
         self._start = LogStart(index, term)
         batch.put(META, self._keys.log_start, encode(self._start))
-        if self._cache and self._cache[0].index <= index:
-            drop = min(index + 1 - self._cache[0].index, len(self._cache))
-            self._cache_bytes -= sum(self._bytes_of(entry) for entry in self._cache[:drop])
-            del self._cache[:drop]
         self.note_freed(batch, index)
         self.bytes = self._parted_bytes = 0
 
@@ -192,8 +135,6 @@ class ReplicaLog:
         batch.delete_range(RAFT, self._key(0), self._key(max(self._last, index) + 1))
         self._start = LogStart(index, term)
         batch.put(META, self._keys.log_start, encode(self._start))
-        self._cache.clear()
-        self._cache_bytes = 0
         self.note_freed(batch, max(self._last, index))
         self._last = index
         self.bytes = self._parted_bytes = self._unmeasured = 0

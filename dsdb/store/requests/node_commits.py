@@ -24,6 +24,7 @@ from dsdb.kv.requests import (
     CommitReply,
     NodeCommitRequest,
     ReadRequest,
+    RefreshRequest,
     RefuseRequest,
     Reply,
     key_of,
@@ -237,12 +238,11 @@ class _Commit(msgspec.Struct, eq=False):
         """Refresh the checks of one range up to `ts` (rules 7, 36 and 38).  written: as `_Part.newest`."""
         replica, attempt = self.replica, self._request.meta.attempt
         threshold = replica.machine.state.threshold
-        spans = []
-        for key, low in part.unchanged:
-            # Most checks are of written keys, whose newest versions have just been looked up.
-            if low < ts and not (threshold <= low and written.get(key, ts) <= low):
-                spans.append((point_span(key), low))
-        for span, low in (*spans, *part.spans):
+        # Most checks are of written keys, whose newest versions have just been looked up.
+        if others := [(key, low) for key, low in part.unchanged if (written.get(key, ts) > low or low < threshold) and low < ts]:
+            keys, lows = zip(*others)
+            evaluate.refresh(replica, RefreshRequest(part.range_id, attempt, tuple(map(point_span, keys)), min(lows), ts, lows))
+        for span, low in part.spans:
             if low >= ts:
                 continue
             if low < threshold:
@@ -262,20 +262,24 @@ class _Commit(msgspec.Struct, eq=False):
                 raise KvError(Conflict(present[values.index(None)], ts))
 
     def _propose_all(self, ts: Timestamp, latches: list[Latch]) -> Waiter[Reply]:
-        answer: Waiter[Reply] = Waiter()
-        applied = partial(self._applied, answer, ts)
+        proposals: list[Waiter[Reply]] = []
         for part, latch in zip(self._written, latches):
             try:
-                waiter = part.replica.propose(self._command(part, ts), latch)
+                proposals.append(part.replica.propose(self._command(part, ts), latch))
             except KvError as error:
-                if part is self._parts[0]:
+                if not proposals:
                     raise
                 raise KvError(AmbiguousResult(str(error))) from error
             latch.evaluated_ts = ts
-            waiter.when_settled(applied)
             if part.replica.sample is not None:
                 part.replica.sample.note(part.asked)
+        if len(self._parts) == 1:
+            # The command releases all locks, and its reply is that of the commit.
+            return proposals[0]
+        answer: Waiter[Reply] = Waiter()
         self.replica.context.committing.add(self._request.meta.attempt)
+        for proposal in proposals:
+            proposal.when_settled(partial(self._applied, answer, ts))
         return answer
 
     def _command(self, part: _Part, ts: Timestamp) -> CommitCommand | StageCommand | PrewriteCommand:

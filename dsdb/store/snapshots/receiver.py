@@ -338,7 +338,7 @@ class SnapshotReceiver:
         # The new state replaces any damaged data.
         batch.delete(META, keys.quarantined)
         if replica.raft.log.last_index > header.metadata.index:
-            replica.log.truncate(batch, header.metadata.index)
+            replica.log.truncate(batch, header.metadata.index, header.metadata.term)
         else:
             replica.log.reset(batch, header.metadata.index, header.metadata.term)
         replica.is_installing = True

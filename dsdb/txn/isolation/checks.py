@@ -75,7 +75,7 @@ class Checks(msgspec.Struct, eq=False):
     def _add(self, table: dict[K, Check], items: Iterable[K], check: Check) -> None:
         for item in items:
             known = table.setdefault(item, check)
-            if known is not check:
+            if known is not check and (known.low > check.low or known.sequence > check.sequence):
                 low = known.low if known.is_vacancy else min(known.low, check.low)
                 table[item] = Check(low, min(known.sequence, check.sequence), known.is_vacancy)
         self.oldest = min(self.oldest, check.low)
