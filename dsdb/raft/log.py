@@ -208,7 +208,9 @@ class RaftLog:
         return tuple(self._tail[low:])
 
     def take_committed(self, bytes_max: int) -> tuple[Entry, ...]:
-        """Return committed entries to apply, each of them once, at most `bytes_max` at a time.  There must be some."""
+        """Return committed entries to apply, each of them once, at most `bytes_max` at a time."""
+        if self.applying >= self.commit:
+            return ()
         entries = self.entries(self.applying + 1, self.commit + 1, bytes_max)
         self.applying = entries[-1].index
         if self._tail_bytes > self._tail_bytes_max:

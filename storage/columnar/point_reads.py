@@ -6,7 +6,7 @@ Invariants:
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from itertools import compress
 
 import numpy as np
@@ -167,13 +167,12 @@ def _versions(blocks: Blocks, run: BlockEntry, rows: list[int]) -> list[Timestam
 # ---- Conflict checks ----
 
 
-def key_states(blocks: Blocks, keys: Sequence[bytes]) -> list[KeyState]:
-    """Return the states of keys (ascending) that a writer checks (`mvcc.key_states`).  Each block is read once."""
-    return _over_blocks(blocks, keys, mvcc.key_states(blocks.reader, keys))
+def key_states(blocks: Blocks, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, exact: Container[bytes] = ()) -> list[KeyState]:
+    """Return the states of keys (ascending) that a writer checks (`Rows.key_states`).
 
-
-def _over_blocks(blocks: Blocks, keys: Sequence[bytes], found: list[KeyState]) -> list[KeyState]:
-    """Add the states of the keys whose versions are only in blocks."""
+    Each block is read once at most.  Most writes of index entries read none, because their blocks have nothing above `since`.
+    """
+    found = mvcc.key_states(blocks.reader, keys)
     at = 0
     while at < len(keys):
         if found[at].ts > MIN_TIMESTAMP:
@@ -183,8 +182,12 @@ def _over_blocks(blocks: Blocks, keys: Sequence[bytes], found: list[KeyState]) -
         if entry is None:
             break
         end = bisect_right(keys, entry.last_key, at)
-        wanted = [place for place in range(at, end) if found[place].ts == MIN_TIMESTAMP and keys[place] >= entry.first_key]
-        for place, (ts, is_there) in zip(wanted, _heads(blocks, entry, [keys[place] for place in wanted])):
+        wanted = [
+            place
+            for place in range(bisect_left(keys, entry.first_key, at, end), end)
+            if found[place].ts == MIN_TIMESTAMP and (entry.max_ts > since or keys[place] in exact)
+        ]
+        for place, (ts, is_there) in zip(wanted, _heads(blocks, entry, [keys[place] for place in wanted])) if wanted else ():
             found[place] = KeyState(ts, is_there, found[place].intent)
         at = end
     return found

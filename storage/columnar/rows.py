@@ -9,7 +9,7 @@ Invariants:
 - Reads of spans leave out dead spans and old versions (`skipping`), which changes no result.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from functools import partial
 from itertools import chain, compress
 from operator import not_
@@ -24,7 +24,7 @@ from dsdb.storage.columnar.scans import row_scan
 from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import KeyState, Newest, View
 
 RowChunk = tuple[list[bytes], list[bytes]]
@@ -39,8 +39,11 @@ class Rows(Protocol):
     def get_many(self, keys: Sequence[bytes], view: View) -> list[bytes | None]:
         """Return the values of keys, in the same order; None for a key without a visible value.  Raises IntentsFoundError."""
 
-    def key_states(self, keys: Sequence[bytes]) -> list[KeyState]:
-        """Return the states of keys that a writer checks.  The keys must ascend."""
+    def key_states(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, exact: Container[bytes] = ()) -> list[KeyState]:
+        """Return the states of keys that a writer checks.  The keys must ascend.
+
+        A key whose newest version lies at or below `since` may seem to have none, unless it is in `exact`.
+        """
 
     def changed(self, span: Span, low: Timestamp, view: View) -> Change | None:
         """Return a change with low < ts ≤ `view.ts` in a span, or None.  Raises IntentsFoundError."""
@@ -69,7 +72,7 @@ class DeltaRows:
         """Read the values of keys."""
         return mvcc.get_many(self._reader, keys, view)
 
-    def key_states(self, keys: Sequence[bytes]) -> list[KeyState]:
+    def key_states(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, exact: Container[bytes] = ()) -> list[KeyState]:
         """Read what a writer must know of keys."""
         return mvcc.key_states(self._reader, keys)
 
@@ -111,9 +114,9 @@ class FoldedRows:
         """Read the newest versions and the intents of ascending keys."""
         return list(point_reads.newest(self._blocks, keys).values())
 
-    def key_states(self, keys: Sequence[bytes]) -> list[KeyState]:
+    def key_states(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, exact: Container[bytes] = ()) -> list[KeyState]:
         """Read what a writer must know of keys."""
-        return point_reads.key_states(self._blocks, keys)
+        return point_reads.key_states(self._blocks, keys, since, exact)
 
     def changed(self, span: Span, low: Timestamp, view: View) -> Change | None:
         """Find a change in a span."""
@@ -164,10 +167,10 @@ class CachedRows:
                 values[place] = value
         return values
 
-    def key_states(self, keys: Sequence[bytes]) -> list[KeyState]:
+    def key_states(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, exact: Container[bytes] = ()) -> list[KeyState]:
         """Read what a writer must know of keys.  That needs no values, so it adds nothing to the cache."""
         cached = self._cache.peek(keys)
-        stored = iter(self._stored.key_states(list(compress(keys, map(not_, cached)))) if None in cached else ())
+        stored = iter(self._stored.key_states(list(compress(keys, map(not_, cached))), since, exact) if None in cached else ())
         return [next(stored) if state is None else KeyState(state.ts, state.value is not None, state.intent) for state in cached]
 
     def changed(self, span: Span, low: Timestamp, view: View) -> Change | None:

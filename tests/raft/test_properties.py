@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdb.raft.joint_consensus import apply_change
-from dsdb.raft.log import RaftLog
+from dsdb.raft.log import RaftLog, size_of
 from dsdb.raft.messages import Entry, Membership, MembershipChange, ReplicaId
 from dsdb.raft.quorum import Outcome, is_quorum, majority_value, vote_outcome
 from tests.raft.disk import Disk
@@ -71,7 +71,7 @@ def merges(draw: st.DrawFn) -> list[tuple[int, list[int]]]:
 @given(merges(), st.data())
 def test_log_matches_a_list_and_ignores_syncs_of_replaced_entries(steps: list[tuple[int, list[int]]], data: st.DataObject) -> None:
     disk = Disk(Membership())
-    log = RaftLog(disk, commit=0, applied=0)
+    log = RaftLog(disk, commit=0, applied=0, tail_bytes_max=data.draw(st.sampled_from((0, 200, 500, 10_000))))
     model: list[Entry] = []
     pending: list[tuple[int, tuple[int, int]]] = []  # (number of entries written, (last index, generation) after the write)
     for place, terms in steps:
@@ -101,6 +101,7 @@ def test_log_matches_a_list_and_ignores_syncs_of_replaced_entries(steps: list[tu
                 assert list(committed) == model[committed[0].index - 1 : committed[-1].index]
                 log.applied_to(committed[-1].index)
         assert [log.term(index) for index in range(1, log.last_index + 1)] == [entry.term for entry in model]
+        assert log._tail_bytes == size_of(log._tail)
         assert disk.durable.log[: log.stable] == model[: log.stable]
         if model:
             low = data.draw(st.integers(1, len(model)))

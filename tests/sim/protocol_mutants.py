@@ -85,8 +85,8 @@ def newer_versions_do_not_bump_prewrites(patch: pytest.MonkeyPatch) -> None:
     """A late copy of a flush is laid below its transaction's committed version, and replaces it (rules 6 and 13)."""
     key_states = CachedRows.key_states
 
-    def older(self: CachedRows, keys: Any) -> Any:
-        found = key_states(self, keys)
+    def older(self: CachedRows, *args: Any) -> Any:
+        found = key_states(self, *args)
         return [replace(one, ts=MIN_TIMESTAMP) for one in found] if sys._getframe(1).f_code.co_name == "prewrite" else found
 
     patch.setattr(CachedRows, "key_states", older)

@@ -57,7 +57,7 @@ from dsdb.storage.columnar.scans.with_intents import WithIntents
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
-from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp, before
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.replica.replica import Replica
@@ -367,7 +367,7 @@ def evaluate_commit(
     if lookup is not None:
         require_current(replica, lookup)
     if lookup is None or not lookup.has_versions:
-        bound, newest, existing = bound_of_writes(replica, keys, writes, ts, attempt)
+        bound, newest, existing = bound_of_writes(replica, keys, writes, ts, attempt, request.read_ts or ts)
     else:
         bound = cache.bound(keys, ts, attempt)
         if lookup.newest_ts >= ts:
@@ -423,12 +423,15 @@ def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes]
 
 
 def bound_of_writes(
-    replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], ts: Timestamp, attempt: AttemptId
+    replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], ts: Timestamp, attempt: AttemptId, low: Timestamp
 ) -> tuple[Timestamp, dict[bytes, Timestamp], bytes | None]:
     """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of each key's newest version, and the first key that
     exists and must be absent.  Raises IntentConflict.
+
+    low: the oldest read that the caller compares with these timestamps.  They may be 0 instead of lying at or below it.
     """
-    states = dict(zip(keys, replica.rows.key_states(keys)))
+    absent = set(map(key_of, filter(_must_be_absent, writes)))
+    states = dict(zip(keys, replica.rows.key_states(keys, min(low, before(ts)), absent)))
     met = replica.machine.provisional.foreign_at(keys, None)
     for key, intent in filter(itemgetter(1), zip(keys, list(map(_intent_of, states.values())))):
         if (resolved := replica.state_after_cleanup(key, intent)) is None:
@@ -437,11 +440,8 @@ def bound_of_writes(
             states[key] = resolved
     if met:
         raise IntentConflict(met, ts, is_write=True)
-    newest, existing = dict(zip(keys, map(_ts_of, states.values()))), None
-    for write in filter(_must_be_absent, writes):
-        if states[write.key].is_there:
-            existing = write.key
-            break
+    newest = dict(zip(keys, map(_ts_of, states.values())))
+    existing = min([key for key in absent if states[key].is_there], default=None) if absent else None
     bound, newest_ts = replica.cache.bound(keys, ts, attempt), max(newest.values())
     return max(bound, newest_ts) if newest_ts >= ts else bound, newest, existing
 

@@ -14,7 +14,7 @@ Invariants:
 
 import enum
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import compress, pairwise
 
 import msgspec
 
@@ -40,7 +40,7 @@ from dsdb.kv.intent_requests import (
 from dsdb.kv.requests import BumpReply
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, get_intent
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after, before
 from dsdb.storage.versions import KeyState, View
 from dsdb.store.evaluation.block_changes import own_rows, replaced_rows
 from dsdb.store.evaluation.evaluate import IntentConflict, require_unlocked
@@ -113,7 +113,9 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     blocks = replica.machine.provisional
     met = blocks.foreign_at(keys, meta.attempt)
     in_blocks = own_rows(replica, meta.attempt, keys) if blocks else {}
-    for at, (key, value, stored) in enumerate(zip(keys, writes.values, replica.rows.key_states(keys))):
+    since = min(before(ts), writes.read_ts or MIN_TIMESTAMP) if writes.is_checked else before(ts)
+    states = replica.rows.key_states(keys, since, set(compress(keys, writes.absent)))
+    for at, (key, value, stored) in enumerate(zip(keys, writes.values, states)):
         current = (stored.intent and replica.state_after_cleanup(key, stored.intent)) or stored
         intent = in_blocks[key].intent if key in in_blocks else current.intent
         if intent is not None:

@@ -10,6 +10,7 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from operator import itemgetter
 
 import msgspec
 
@@ -215,7 +216,8 @@ class _Commit(msgspec.Struct, eq=False):
         for part in self._written:
             self.replica = replica = part.replica
             replica.require_keys(part.keys[0], part.keys[-1])
-            bound, part.newest, key = evaluate.bound_of_writes(replica, part.keys, part.asked.writes, ts, meta.attempt)
+            low = min(map(itemgetter(1), part.asked.unchanged), default=ts)
+            bound, part.newest, key = evaluate.bound_of_writes(replica, part.keys, part.asked.writes, ts, meta.attempt, low)
             if bound or ts <= replica.machine.state.threshold:
                 return BumpReply(max(bound, replica.machine.state.threshold))
             existing = existing or key

@@ -469,6 +469,10 @@ def _ask_for_changes(history: History, question: Question) -> None:
         assert state == plain or (plain.value is None and plain.ts <= history.threshold and state == Newest(0, None, plain.intent))
     standing = point_reads.key_states(history.world.blocks(), [*KEYS, b"zz"])
     assert [*chain(*(point_reads.key_states(history.world.blocks(), [key]) for key in [*KEYS, b"zz"]))] == standing
+    for since in sorted({state.ts for state in standing}):
+        rough = point_reads.key_states(history.world.blocks(), KEYS, since, KEYS[::2])
+        for key, one, other in zip(KEYS, standing, rough):
+            assert one == other or (key not in KEYS[::2] and one.ts <= since and (other.ts, other.intent) == (0, one.intent))
     for one, other in zip(standing, mvcc.key_states(history.world.plain, [*KEYS, b"zz"])):
         assert one == other or (not other.is_there and other.ts <= history.threshold and one == KeyState(Timestamp(0), False, other.intent))
 
