@@ -14,12 +14,14 @@ import linecache
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, TypeAlias
 
 LINES_MAX = 120
 """A longer function is continued in others.  Python compiles this many lines in some milliseconds, and holds the GIL meanwhile."""
 DEPTH_MAX = 14
 """So is a function with more levels of indentation.  Python allows 20 nested loops and `try` statements."""
+UNROLLED_MAX = 24
+"""A function handles more items than this in a loop, because compiling an expression for each would take milliseconds."""
 TEXTS_MAX = 4_096
 """Compiled texts in the cache.  The oldest is evicted."""
 
@@ -27,6 +29,9 @@ _makers: dict[str, Callable[..., Any]] = {}
 """For each text, the function that takes the bound values and returns the closure."""
 _numbers = itertools.count(1)
 _recorded: ContextVar[list[str] | None] = ContextVar("recorded texts", default=None)
+
+Case: TypeAlias = tuple[int, str, str]
+"""The number of a form's field that says whether the case applies to an item, the test of a value, and the result."""
 
 
 class Source:
@@ -68,6 +73,23 @@ class Source:
         self._locals += 1
         self._lines.append(f"{self._indent}{hint}{self._locals} = {expression}")
         return f"{hint}{self._locals}"
+
+    def each(self, items: str, forms: Sequence[tuple[Any, ...]], cases: Sequence[Case], otherwise: str) -> str:
+        """Return the expression of a sequence that has a result for each item of another one, such as each value of a row.
+
+        forms: a tuple for each item.  All expressions call the item {0}, and its form's fields {1}, {2} and so on.
+        An item's result is that of the first case whose test holds.  Unless the items are many, each gets only the cases of its form.
+        """
+        if len(forms) > UNROLLED_MAX:
+            names = ["item", *[f"field{at}" for at in range(1, len(forms[0]) + 1)]]
+            text = "".join([f"{value} if {names[field]} and {test} else " for field, test, value in cases]) + otherwise
+            return f"[{text.format(*names)} for item, {tuple_of(names[1:])} in zip({items}, {self.bind(forms, 'forms')})]"
+        results, given = [], [self.local("item") for _ in forms]
+        self.line(f"{tuple_of(given)} = {items}")
+        for item, form in zip(given, forms):
+            text = "".join([f"{value} if {test} else " for field, test, value in cases if form[field - 1]]) + otherwise
+            results.append(text.format(item, *[self.bind(field, "field") for field in form]))
+        return tuple_of(results)
 
     def block(self, header: str) -> "Source":
         """Begin a compound statement, as in `with source.block("if rows"):`."""

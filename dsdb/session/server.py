@@ -7,7 +7,7 @@
 
 Invariants:
 - There are at most `sessions_max` sessions.  Another client receives 53300 after its Hello, and is disconnected.
-- A statement that ends within one sweep costs the server two dictionary operations and an append.
+- A statement that follows another within one sweep costs the server nothing.
 """
 
 import logging
@@ -46,6 +46,8 @@ from dsdb.sql.session.state.statement_slots import StatementSlots
 
 _LOG = logging.getLogger(__name__)
 
+FOLDED_MIN = 256
+"""The sweep moves the times of statements into their histogram once there are so many."""
 SESSION_ID_MS = 10
 """The first session id after a restart rises by one in this time, so it stays ahead of up to 100 new sessions a second."""
 
@@ -97,7 +99,10 @@ class SessionServer:
 
     def statistics(self) -> SessionStatistics:
         """Return the number of sessions and statements."""
-        return SessionStatistics(sessions=len(self._sessions), running=len(self.running.sessions), statements=self.running.begun)
+        running = sum([bool(session.running_id) for session in self.running.sessions])
+        return SessionStatistics(
+            sessions=len(self._sessions), running=running, statements=running + sum(self.running.outcomes.latencies().counts)
+        )
 
     def count_statements(self) -> tuple[int, int]:
         """Return two totals: all statements that have ended, and those of the busiest session between each two calls."""
@@ -179,20 +184,22 @@ class SessionServer:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check running statements and idle transactions until cancelled."""
         task_status.started()
-        statements = self.running.begun
         while True:
-            # Between short statements the sweep goes on, because falling asleep and waking cost more.
-            if not self.running.sessions and statements == self.running.begun:
+            if not self.running.sessions:
                 self.running.sweep_asleep = woken = trio.Event()
                 with trio.move_on_at(min((session.idle_deadline for session in self.running.limited), default=NEVER)):
                     await woken.wait()
-            statements, due = self.running.begun, trio.current_time() + self.limits.sweep_seconds
+            due = trio.current_time() + self.limits.sweep_seconds
             await beats.sleep_until(due)
             now = trio.current_time()
             self.slots.note_lag(now - due)
             self.running.latencies.append(now - due)
             for session in list(self.running.sessions):
                 session.sweep(now)
+                if not session.is_swept:
+                    del self.running.sessions[session]
+            if len(self.running.outcomes.recent) >= FOLDED_MIN:
+                self.running.outcomes.fold()
             for session in [session for session in self.running.limited if now >= session.idle_deadline]:
                 del self.running.limited[session]
                 session.end_idle()

@@ -153,16 +153,17 @@ class Session:
         self._deadline = NEVER
         # The deadline of its transaction, and `ended_transactions` when that was set.
         self._transaction_deadline, self._timed_transaction = NEVER, 0
-        # The text of the running statement.
+        # The text of the running statement, or the start of the last one.
         self._text = ""
         self._has_failed = False
-        self._runs = 1
+        self.runs = 1
+        """The lists of parameters that the running statement has run for."""
+        self.is_swept = False
+        """Whether the sweep looks at it.  That goes on between short statements."""
         self.ended = 0
         """Statements that it has ended since the server last counted them."""
         self.parameters: Sequence[Parameter] = ()
         """The parameters of the running statement."""
-        # The shortened text of the running or last statement, for lists of sessions.
-        self._statement = ""
         self._now = trio.lowlevel.current_clock().current_time
         self._opened = self._now()
         # Start of the wait for the next statement.
@@ -218,7 +219,9 @@ class Session:
 
     def sweep(self, now: float) -> None:
         """Stop the running statement after its timeout.  If it has run for a while, start to read the connection."""
-        if now >= self._transaction_deadline:
+        if not self.running_id:
+            self.is_swept = now - self._idle_since < self._limits.sweep_seconds
+        elif now >= self._transaction_deadline:
             self._end_long_transaction()
         elif now >= self._deadline:
             self._deadline = NEVER
@@ -258,6 +261,10 @@ class Session:
         if self.running_id:
             self.interrupt(QueryCanceledError("canceling statement due to user request"))
 
+    @property
+    def _shown_statement(self) -> str:
+        return without_passwords(self._text[: self._limits.shown_statement_chars_max])
+
     def info(self, node_id: int, now_us: int) -> SessionInfo:
         """Return a description of the session.  now_us: the wall clock."""
         now, is_running = self._now(), bool(self.running_id)
@@ -275,9 +282,9 @@ class Session:
             opened_us=now_us - int((now - self._opened) * 1_000_000),
             state="active" if is_running else _IDLE_STATES[self.state.status],
             since_us=now_us - int((now - since) * 1_000_000),
-            statement=without_passwords(self._statement),
+            statement=self._shown_statement,
             host=self.state.host,
-            statement_began_us=began_us if self._statement else None,
+            statement_began_us=began_us if self._text else None,
             port=self.state.ends[0][1] if self.state.ends else None,
             encryption=self.encryption,
             sender=self.sender,
@@ -301,7 +308,7 @@ class Session:
             attempt=None if done is None else done.attempt,
             started_us=now_us - running_us if transaction is None else transaction.now,
             state=state,
-            statement=without_passwords(self._statement),
+            statement=self._shown_statement,
             read_timestamp=None if done is None else done.read_timestamp,
             writes=0 if done is None else done.writes,
             bytes=0 if done is None else done.bytes,
@@ -318,23 +325,21 @@ class Session:
 
     def begin_statement(self, running_id: int, text: str, timeout_ms: int = 0) -> None:
         """Record that a statement begins.  timeout_ms: 0 for the session's setting."""
-        state, running = self.state, self._running_statements
-        state.has_committed, state.query_text = False, text
+        state = self.state
+        self.running_id, state.has_committed = running_id, False
+        self._text = state.query_text = text
+        self._began = self._now()
+        if state.transaction is not None:
+            self.times.idle_in_transaction_s += self._began - self._idle_since
         if state.memory.taken_bytes or state.memory.earlier_bytes:
             state.memory.begin_statement()
-        self.running_id, self._text, self._has_failed, self._runs = running_id, text, False, 1
-        self._statement = text[: self._limits.shown_statement_chars_max]
-        self._began = began = self._now()
-        if state.transaction is not None:
-            self.times.idle_in_transaction_s += began - self._idle_since
         if timeout_ms or state.settings.statement_timeout_ms or state.settings.transaction_timeout_ms:
-            self._set_deadline(began, timeout_ms)
+            self._set_deadline(self._began, timeout_ms)
         else:
             self._deadline = self._transaction_deadline = NEVER
-        running.sessions[self] = None
-        running.begun += 1
-        if running.sweep_asleep is not None:
-            running.wake_sweep()
+        if not self.is_swept:
+            self.is_swept, self._running_statements.sessions[self] = True, None
+            self._running_statements.wake_sweep()
 
     def begin_stream(self, sender: SenderInfo) -> None:
         """Record that the running statement streams from a replication slot, which has no time limit."""
@@ -361,38 +366,43 @@ class Session:
         elif self._transaction_deadline == NEVER or state.transaction is None or state.ended_transactions != self._timed_transaction:
             self._transaction_deadline, self._timed_transaction = now + timeout_ms / 1000, state.ended_transactions
 
-    def count_next_runs(self, runs: int) -> None:
-        """Record that the statement has also run for so many further lists of parameters."""
-        self._runs += runs
-
-    def end_statement(self, *, is_recorded: bool = True) -> None:
-        """Record that the statement has ended.  is_recorded: also among slow statements, if it was slow."""
-        state, running, runs = self.state, self._running_statements, self._runs
-        self.running_id, state.statement_txn, state.inputs, state.query_text = 0, None, NO_INPUTS, None
+    def end_statement(self) -> None:
+        """Record that the statement has ended.  With no `runs` it only counts as work of the session."""
+        state, running, runs = self.state, self._running_statements, self.runs
+        state.statement_txn = state.query_text = None
+        self.running_id, state.inputs = 0, NO_INPUTS
         now = self._idle_since = self._now()
         seconds = now - self._began
         self.times.active_s += seconds
-        if is_recorded:
-            user, database, text = state.login_user, state.database, self._text
-            running.statistics.record(user, database, text, seconds, self._has_failed, now, runs, self.parameters)
-            running.outcomes.record(seconds, runs)
-            if seconds >= state.settings.logged_from_s:
-                shown = without_passwords(text[:STATEMENT_CHARS_MAX])
-                _LOG.info("process %d of %r in %r: duration: %.3f ms  statement: %r", state.pid, user, database, seconds * 1000, shown)
-            if seconds > SLOW_S:
-                running.slow_statements.record(user=user, database=database, text=text, parameters=self.parameters, seconds=seconds)
-        self._text, self.parameters = "", ()
         self.ended += 1
         running.ended += 1
-        running.begun += runs - 1
         running.latencies.append(seconds)
-        running.sessions.pop(self, None)
+        if runs == 1:
+            running.outcomes.recent.append(seconds)
+        elif runs:
+            running.outcomes.recent += [seconds / runs] * runs
+        if runs:
+            running.statistics.record(state.login_user, state.database, self._text, seconds, self._has_failed, now, runs, self.parameters)
+            if seconds >= state.settings.logged_from_s or seconds > SLOW_S:
+                self._record_slow(seconds)
+        self.parameters, self._has_failed, self.runs = (), False, 1
+        self._text = self._text[: self._limits.shown_statement_chars_max]
         if state.settings.limits_pauses:
             if state.transaction is not None:
                 self._time_transaction(now)
             self.watch_pause()
         else:
             self._transaction_deadline = NEVER
+
+    def _record_slow(self, seconds: float) -> None:
+        state, text = self.state, self._text
+        user, database = state.login_user, state.database
+        if seconds >= state.settings.logged_from_s:
+            shown = without_passwords(text[:STATEMENT_CHARS_MAX])
+            _LOG.info("process %d of %r in %r: duration: %.3f ms  statement: %r", state.pid, user, database, seconds * 1000, shown)
+        if seconds > SLOW_S:
+            slow = self._running_statements.slow_statements
+            slow.record(user=user, database=database, text=text, parameters=self.parameters, seconds=seconds)
 
     def watch_pause(self) -> None:
         """Have the sweep end the session if it stays idle beyond a timeout."""
@@ -406,7 +416,7 @@ class Session:
         A bug is logged under the session's number, and the client does not see its details.
         """
         self.state.fail_transaction()
-        self._has_failed = True
+        self._has_failed = bool(self.running_id)
         try:
             shown = self._error_for_client(error)
             self._running_statements.outcomes.record_error(shown)
@@ -421,7 +431,7 @@ class Session:
             return ProtocolViolationError(str(error))
         if isinstance(error, RecursionError):
             return StatementTooComplexError("the statement is nested too deeply")
-        _LOG.error("internal error in session %d, statement %.200r", self.session_id, without_passwords(self._statement), exc_info=error)
+        _LOG.error("internal error in session %d, statement %.200r", self.session_id, self._shown_statement, exc_info=error)
         hint = f"The log of the node has more, under session {self.session_id}; please report it."
         return InternalError("internal error", hint=hint)
 

@@ -7,7 +7,10 @@ Invariants:
 Not here: counts by the form of a statement (`statement_statistics`).
 """
 
-from bisect import bisect_left
+import threading
+from bisect import bisect_right
+from itertools import repeat
+from operator import add, sub
 
 import msgspec
 
@@ -25,22 +28,29 @@ class Latencies(msgspec.Struct, frozen=True):
     counts: tuple[int, ...]
     total_s: float
 
+    def plus(self, seconds: list[float]) -> "Latencies":
+        """Return the histogram with further runs."""
+        ordered = sorted(seconds)
+        ends = [*map(bisect_right, repeat(ordered), BOUNDS_S), len(ordered)]
+        return Latencies(tuple(map(add, self.counts, map(sub, ends, [0, *ends]))), self.total_s + sum(ordered))
+
 
 class StatementOutcomes:
     """One for each node."""
 
     def __init__(self) -> None:
-        self._counts = [0] * (len(BOUNDS_S) + 1)
-        self._total_s = 0.0
+        self._folded, self._lock = Latencies((0,) * (len(BOUNDS_S) + 1), 0.0), threading.Lock()
+        self.recent: list[float] = []
+        """Seconds of the runs since the last `fold`.  Sessions append to it."""
         self.errors = 0
         """Errors that clients got, conflicts included."""
         self.conflicts = 0
         """Errors that another transaction caused.  Conflicts that a retry or a replay has hidden do not count."""
 
-    def record(self, seconds: float, runs: int) -> None:
-        """Record runs of a statement that took so long together."""
-        self._counts[bisect_left(BOUNDS_S, seconds / runs)] += runs
-        self._total_s += seconds
+    def fold(self) -> None:
+        """Move the recent times into the histogram."""
+        with self._lock:
+            self._folded, self.recent = self._folded.plus(self.recent), []
 
     def record_error(self, error: SqlError) -> None:
         """Record the error of a statement."""
@@ -49,4 +59,5 @@ class StatementOutcomes:
 
     def latencies(self) -> Latencies:
         """Return the histogram since the start."""
-        return Latencies(tuple(self._counts), self._total_s)
+        with self._lock:
+            return self._folded.plus(self.recent)

@@ -14,6 +14,7 @@ import json
 import re
 from collections.abc import Sequence, Sized
 from functools import lru_cache
+from operator import attrgetter
 
 import msgspec
 import trio
@@ -85,7 +86,6 @@ class StatementStatistics:
     """Counts statements."""
 
     def __init__(self) -> None:
-        # The least recently run first.
         self._entries: dict[tuple[str, str, str], _Entry] = {}
 
     def record(
@@ -100,19 +100,20 @@ class StatementStatistics:
         parameters: Sequence[Parameter] = (),
     ) -> None:
         """Record runs that end now, and took so long together.  now: in trio's time."""
-        key = (user, database, form := _known_form(text) if len(text) <= FORM_CHARS_MAX else form_of(text))
-        entry = self._entries.pop(key, None)
-        if entry is None:
-            entry = _Entry()
+        form = _known_form(text) if len(text) <= FORM_CHARS_MAX else form_of(text)
+        if (entry := self._entries.get((user, database, form))) is None:
             if len(self._entries) >= ENTRIES_MAX:
-                del self._entries[next(iter(self._entries))]
-        self._entries[key] = entry
+                ends = list(map(attrgetter("ended"), self._entries.values()))
+                del self._entries[list(self._entries)[ends.index(min(ends))]]
+            entry = self._entries[user, database, form] = _Entry()
         entry.runs += runs
-        entry.errors += has_failed
+        if has_failed:
+            entry.errors += 1
         entry.total_s += seconds
         entry.ended = now
-        if seconds > entry.worst_s * runs:
-            entry.worst_s = seconds / runs
+        if seconds <= entry.example_s:
+            return
+        entry.worst_s = max(entry.worst_s, seconds / runs)
         # A later fetch from a portal counts as a run, but has no parameters.
         if seconds > entry.example_s * runs and not has_failed and (parameters or "$1" not in form):
             entry.example_s = seconds / runs

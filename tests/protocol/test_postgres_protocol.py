@@ -28,12 +28,14 @@ from dsdb.protocol.postgres.messages import (
     Flush,
     Parse,
     Query,
+    Run,
     Startup,
     Sync,
     Terminate,
     TooLarge,
     decode_first,
     decode_messages,
+    decode_request,
     is_postgres,
 )
 from dsdb.protocol.postgres.states import ServerSide
@@ -140,19 +142,18 @@ MESSAGES = [
 
 @pytest.mark.parametrize("size", [1, 3, 7, 1000])
 def test_messages_are_read_from_pieces_of_any_size(size: int) -> None:
-    reader, found = MessageReader(message_bytes_max=1_000, joins_endings=True), []
+    reader, found = MessageReader(message_bytes_max=1_000), []
     data = b"".join(encoded for encoded, _ in MESSAGES)
     for at in range(0, len(data), size):
         found += decode_messages(reader.receive(data[at : at + size]))
     assert found == [expected for _, expected in MESSAGES]
 
 
-@pytest.mark.parametrize("joins_endings", [False, True])
-def test_the_execute_of_a_portal_takes_over_its_describe(joins_endings: bool) -> None:
+def test_the_execute_of_a_portal_takes_over_its_describe() -> None:
     describe, execute = message(b"D", b"P\0"), message(b"E", b"\0", bytes(4))
     data = describe + execute + message(b"D", b"Pp\0") + execute + describe + execute + message(b"S")
     described = Execute(portal="", is_described=True)
-    found = decode_messages(MessageReader(message_bytes_max=1_000, joins_endings=joins_endings).receive(data))
+    found = decode_messages(MessageReader(message_bytes_max=1_000).receive(data))
     assert found == [described, Describe(name="p", is_portal=True), Execute(portal=""), described, Sync()]
 
 
@@ -345,6 +346,19 @@ def test_binary_rows_may_end_without_their_trailer_but_not_within_a_row() -> Non
 def test_each_of_two_describes_before_an_execute_is_kept() -> None:
     describe = b"D\0\0\0\6P\0"
     data = b"B\0\0\0\x0c" + bytes(8) + 2 * describe + b"E\0\0\0\x09" + bytes(5) + b"S\0\0\0\4"
-    found = decode_messages(MessageReader(message_bytes_max=1_000, joins_endings=True).receive(data))
+    found = decode_messages(MessageReader(message_bytes_max=1_000).receive(data))
     assert [type(each).__name__ for each in found] == ["Bind", "Describe", "Execute", "Sync"]
     assert found[2].is_described
+
+
+@given(st.booleans(), st.booleans(), st.lists(st.none() | st.binary(max_size=5), max_size=3), st.integers(0, 99), st.binary(max_size=2))
+def test_a_request_means_the_same_as_its_messages(has_parse, is_described, values, at, damage) -> None:
+    fields = [struct.pack(">i", -1) if value is None else struct.pack(">i", len(value)) + value for value in values]
+    bind = message(b"B", b"\0s\0", struct.pack(">hh", 0, len(values)), *fields, bytes(2))
+    whole = has_parse * message(b"P", b"s\0SELECT\0", bytes(2)) + bind + is_described * message(b"D", b"P\0")
+    whole += message(b"E", bytes(5)) + message(b"S")
+    assert isinstance(decode_request(whole), Run)
+    for data in (whole, whole[:at], whole[:at] + damage + whole[at + 1 :], message(b"Q", damage, b"\0")[:at]):
+        if (request := decode_request(data)) is not None:
+            expected = decode_messages(MessageReader(message_bytes_max=1_000).receive(data))
+            assert (request.messages() if isinstance(request, Run) else [request]) == expected

@@ -6,7 +6,6 @@ Invariants:
 """
 
 import struct
-from functools import lru_cache
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.sql.types.encodings import invalid_bytes
@@ -19,8 +18,6 @@ DROPPED_BYTES_MAX = 1 << 30
 """Maximum size of a message that is dropped.  PostgreSQL takes no larger one, so such a length is probably garbage."""
 DROPPED = -1
 """The type that the reader gives to a dropped message.  Its fields are the head of the message."""
-ENDING, ENDING_BYTES_MAX = -2, 24
-"""The type that it may give to the last few messages of a read together, such as Describe, Execute and Sync.  They repeat."""
 
 
 class NotUtf8Error(ProtocolError):
@@ -30,14 +27,15 @@ class NotUtf8Error(ProtocolError):
 class MessageReader:
     """Splits a byte stream into messages."""
 
-    def __init__(self, *, message_bytes_max: int, droppable: bytes = b"", joins_endings: bool = False) -> None:
+    def __init__(self, *, message_bytes_max: int, droppable: bytes = b"") -> None:
         """droppable: the types of messages that are dropped if they are too large."""
         self._bytes_max = message_bytes_max
         self._droppable = droppable
-        self._ending_bytes = ENDING_BYTES_MAX if joins_endings else 0
         self._partial = bytearray()
         self.bytes_to_drop = 0
         """Bytes of a dropped message that have not arrived yet."""
+        self.whole_bytes_max = message_bytes_max
+        """Bytes up to this size begin with a message and have none that is too large, so the reader need not see them; -1 within one."""
         self.announced_bytes = 0
         """Size of the incomplete message; 0 if there is none, or its length is unknown."""
 
@@ -54,10 +52,6 @@ class MessageReader:
             data, self._partial, self.announced_bytes = bytes(self._partial), bytearray(), 0
         found, at, size, bytes_max = [], self.bytes_to_drop, len(data), self._bytes_max
         while at + HEAD_BYTES <= size:
-            if size - at <= self._ending_bytes and split_ending(ending := data[at:]):
-                found.append((ENDING, ending))
-                self.bytes_to_drop = 0
-                return found
             kind, length = _HEAD.unpack_from(data, at)
             end = at + 1 + length
             if not 4 <= length <= bytes_max:
@@ -72,6 +66,7 @@ class MessageReader:
         self.bytes_to_drop = at - size if at > size else 0
         if at < size:
             self._partial += data[at:]
+        self.whole_bytes_max = bytes_max if at == size else -1
         return found
 
     def _length(self, data: bytes | bytearray, at: int) -> int:
@@ -80,17 +75,6 @@ class MessageReader:
         if not 4 <= length <= self._bytes_max and not (4 <= length <= DROPPED_BYTES_MAX and data[at] in self._droppable):
             raise ProtocolError(f"a message of {length} bytes is announced, at most {self._bytes_max} are allowed")
         return 1 + length
-
-
-@lru_cache(256)
-def split_ending(data: bytes) -> list[tuple[int, bytes]]:
-    """Return the messages of some bytes; none unless all are whole, and mean the same in each encoding."""
-    reader = MessageReader(message_bytes_max=len(data))
-    try:
-        found = reader.receive(data) if data.isascii() else []
-    except ProtocolError:
-        return []
-    return found if sum([HEAD_BYTES + len(fields) for _, fields in found]) == len(data) else []
 
 
 class Fields:

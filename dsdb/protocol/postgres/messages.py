@@ -19,14 +19,15 @@ An ErrorResponse ends a Query, or makes the node skip all messages up to the nex
 import struct
 from collections.abc import Callable, Sequence
 from functools import lru_cache
+from io import BytesIO
 from itertools import groupby
 from operator import itemgetter
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.protocol.postgres.frames import DROPPED, ENDING, Fields, NotUtf8Error, decode_text, message, split_ending
+from dsdb.protocol.postgres.frames import DROPPED, HEAD_BYTES, Fields, NotUtf8Error, decode_text, message
 from dsdb.sql.errors import SqlError
 from dsdb.sql.notice import Notice
 from dsdb.sql.ports.transaction_status import TransactionStatus
@@ -140,6 +141,18 @@ class Sync(msgspec.Struct, frozen=True):
     """Ends a group of messages.  The node answers with ReadyForQuery, also after an error."""
 
 
+class Run(msgspec.Struct, frozen=True):
+    """The messages that most clients send for a statement: perhaps a Parse, a Bind of the unnamed portal, its Execute, and Sync."""
+
+    parse: Parse | None
+    bind: Bind
+    execute: Execute
+
+    def messages(self) -> "list[ClientMessage]":
+        """Return them one by one."""
+        return [each for each in (self.parse, self.bind, self.execute, Sync()) if each is not None]
+
+
 class Terminate(msgspec.Struct, frozen=True):
     """Ends the session."""
 
@@ -178,10 +191,14 @@ _WITH_TEXTS: dict[int, type] = dict(zip(b"QPBDECf", (Query, Parse, Bind, Describ
 DROPPABLE: dict[int, type] = {ord("Q"): Query, ord("P"): Parse, ord("B"): Bind, ord("d"): CopyData, ord("F"): FunctionCall}
 """The messages whose size depends on the user's statement or data, by type."""
 
-_BIND, _QUERY, _COPY_DATA = b"BQd"
+_PARSE, _BIND, _QUERY, _COPY_DATA = b"PBQd"
 _REPEATED = frozenset(b"PDESCH")
 """Types of the messages that clients send again and again with the same bytes, so that their decoding is cached."""
 CACHED_MAX, CACHED_BYTES_MAX = 1_024, 4_096
+_HEAD = struct.Struct(">BI")
+_RUN_END = message(b"E", bytes(5)) + message(b"S")
+_RUN_ENDS = {_RUN_END: Execute(portal=""), message(b"D", b"P\0") + _RUN_END: Execute(portal="", is_described=True)}
+"""What follows the Bind of a Run."""
 
 FirstMessage: TypeAlias = Startup | CancelRequest | EncryptionRequest
 ClientMessage: TypeAlias = (
@@ -194,6 +211,7 @@ ClientMessage: TypeAlias = (
     | FunctionCall
     | Flush
     | Sync
+    | Run
     | Terminate
     | CopyData
     | CopyDone
@@ -220,35 +238,39 @@ def decode_first(data: bytes) -> FirstMessage:
     return Startup(minor=code & 0xFFFF, parameters=parameters)
 
 
+def decode_request(data: bytes) -> Query | Run | None:
+    """Decode bytes that are exactly one valid Query or Run, as most reads are.  Return None for all others."""
+    try:
+        kind, length = _HEAD.unpack_from(data)
+        if kind == _QUERY:
+            return Query(text=data[HEAD_BYTES:-1].decode()) if data.find(0, HEAD_BYTES) == length == len(data) - 1 else None
+        parse: Any = None
+        if kind == _PARSE and length <= CACHED_BYTES_MAX:
+            parse, data = _decode_repeated(kind, data[HEAD_BYTES : length + 1]), data[length + 1 :]
+            kind, length = _HEAD.unpack_from(data)
+        if kind != _BIND or (execute := _RUN_ENDS.get(data[length + 1 :])) is None or data[HEAD_BYTES]:
+            return None
+        return Run(parse, _bind(data[HEAD_BYTES : length + 1]), execute)
+    except (struct.error, UnicodeDecodeError, ProtocolError):
+        return None
+
+
 def decode_messages(messages: list[tuple[int, bytes]]) -> list[ClientMessage]:
     """Decode a client's messages, each given by its type and its fields.  Raises ProtocolError."""
     found: list[ClientMessage] = []
     for kind, data in messages:
         try:
-            if kind == ENDING:
-                more = _decode_ending(data)
-            elif kind in _REPEATED and len(data) <= CACHED_BYTES_MAX:
-                more = [_decode_repeated(kind, data)]
+            if kind == _BIND:
+                decoded: ClientMessage = _bind(data)
             else:
-                more = [_bind(data) if kind == _BIND else _query(data) if kind == _QUERY else _decode(kind, data)]
+                decoded = (_decode_repeated if kind in _REPEATED and len(data) <= CACHED_BYTES_MAX else _decode)(kind, data)
         except NotUtf8Error as error:
-            more = [NotUtf8(instead_of=_WITH_TEXTS[kind], reason=str(error))]
-        if (
-            found
-            and type(found[-1]) is Describe
-            and type(first := more[0]) is Execute
-            and not first.is_described
-            and found[-1] == Describe(name=first.portal, is_portal=True)
-        ):
-            more = [msgspec.structs.replace(first, is_described=True), *more[1:]]
-            found.pop()
-        found += more
+            decoded = NotUtf8(instead_of=_WITH_TEXTS[kind], reason=str(error))
+        if type(decoded) is Execute and found and found[-1] == Describe(name=decoded.portal, is_portal=True):
+            found[-1] = msgspec.structs.replace(decoded, is_described=True)
+        else:
+            found.append(decoded)
     return found
-
-
-@lru_cache(CACHED_MAX)
-def _decode_ending(data: bytes) -> list[ClientMessage]:
-    return decode_messages(split_ending(data))
 
 
 def joined_rows(messages: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
@@ -276,40 +298,29 @@ def _parse(fields: Fields) -> Parse:
     return Parse(name=fields.text(), text=fields.text(), types=tuple([fields.int32() & 0xFFFFFFFF for _ in range(fields.count())]))
 
 
-def _query(data: bytes) -> ClientMessage:
-    """Decode a Query without `Fields`, unless it is invalid."""
-    try:
-        return Query(text=data[:-1].decode()) if data and data.find(0) == len(data) - 1 else _decode(_QUERY, data)
-    except UnicodeDecodeError:
-        return _decode(_QUERY, data)
-
-
 def _bind(data: bytes) -> Bind:
     """Decode a Bind.  Only its values differ between the runs of a statement, so the parts around them are decoded once."""
     try:
-        at = data.index(0, data.index(0) + 1) + 1
-        at += 4 + 2 * (data[at] << 8 | data[at + 1])
-        portal, statement, formats, count = (_cached_bind_head if at <= CACHED_BYTES_MAX else _bind_head)(data[:at])
-        values: list[bytes | None] = []
-        for _ in range(count):
-            (size,) = _LENGTH.unpack_from(data, at)
-            if size < -1:
-                raise ProtocolError("a message ends in the middle of a field")
-            values.append(None if size < 0 else data[at + 4 : at + 4 + size])
-            at += 4 if size < 0 else 4 + size
-    except (ValueError, IndexError, struct.error):
+        at = data.index(0, data.index(0) + 1)
+        at += 5 + 2 * _COUNT.unpack_from(data, at + 1)[0]
+    except (ValueError, struct.error):
         raise ProtocolError("a message ends in the middle of a field") from None
-    results = (_cached_formats if len(data) - at <= CACHED_BYTES_MAX else _formats)(data[at:])
+    read, values = BytesIO(data).read, []
+    portal, statement, formats, places = (_cached_bind_head if at <= CACHED_BYTES_MAX else _bind_head)(read(at))
+    for _ in places:
+        # A value that is cut off leaves nothing for the formats of the result, which fail then.
+        values.append(None if (size := read(4)) == _NULL else read(int.from_bytes(size)))
+    results = (_cached_formats if len(rest := read()) <= CACHED_BYTES_MAX else _formats)(rest)
     return Bind(portal=portal, statement=statement, formats=formats, values=tuple(values), result_formats=results)
 
 
-def _bind_head(data: bytes) -> tuple[str, str, tuple[bool, ...], int]:
-    """Decode the names of a Bind, the formats of its values, and their number."""
+def _bind_head(data: bytes) -> tuple[str, str, tuple[bool, ...], range]:
+    """Decode the names of a Bind, the formats of its values, and their places."""
     portal, statement, rest = data.split(b"\0", 2)
     formats, count = _formats(rest[:-2]), int.from_bytes(rest[-2:])
     if 1 < len(formats) != count:
         raise ProtocolError(f"bind message has {len(formats)} parameter formats but {count} parameters")
-    return decode_text(portal), decode_text(statement), formats, count
+    return decode_text(portal), decode_text(statement), formats, range(count)
 
 
 def _formats(data: bytes) -> tuple[bool, ...]:
@@ -373,7 +384,7 @@ READY = {
     TransactionStatus.ACTIVE: message(b"Z", b"T"),
     TransactionStatus.FAILED: message(b"Z", b"E"),
 }
-_LENGTH = struct.Struct(">i")
+_LENGTH, _COUNT = struct.Struct(">i"), struct.Struct(">H")
 _NULL = _LENGTH.pack(-1)
 _COLUMN = struct.Struct(">IhIhih")
 COLUMNS_MAX = 32_767

@@ -26,6 +26,7 @@ from dsdb.protocol.postgres.messages import (
     NotUtf8,
     Parse,
     Query,
+    Run,
     Sync,
     Terminate,
     TooLarge,
@@ -52,6 +53,8 @@ TRANSITIONS: dict[tuple[Phase, type], tuple[Phase, bool]] = {
     **{(_READY, kind): (_READY, False) for kind in _ROWS},
     **{(_SKIPPING, kind): (_SKIPPING, False) for kind in (*_REQUESTS, *_ROWS)},
     (_SKIPPING, Sync): (_READY, True),
+    # In the other states its messages must come one by one.
+    (_READY, Run): (_READY, True),
     (_COPYING, CopyData): (_COPYING, True),
     (_COPYING, CopyDone): (_READY, True),
     (_COPYING, CopyFail): (_READY, True),

@@ -210,7 +210,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         finally:
             state.next_runs = ()
         runs.advance(result.runs, may_commit_together=state.commits_runs_together)
-        self.session.count_next_runs(result.runs - 1)
+        self.session.runs = result.runs
         await self._answer(message, result, more=runs.has_more)
         if runs.has_more:
             self._runs = runs

@@ -2,6 +2,7 @@
 
     Query     all statements of the text are one transaction, unless they begin and end their own
     Execute   all statements up to Sync are one transaction; one directly before Sync is autocommitted, which is faster
+    Run       Parse, Bind, Execute and Sync that have arrived together take one turn of the loop, as a Query does
 
 Invariants:
 - Each Query and each Sync is answered by one ReadyForQuery, also after an error or an interruption.
@@ -41,10 +42,12 @@ from dsdb.protocol.postgres.messages import (
     NotUtf8,
     Parse,
     Query,
+    Run,
     Sync,
     TooLarge,
     command_complete,
     decode_messages,
+    decode_request,
     error_response,
     joined_rows,
     notice_response,
@@ -91,13 +94,14 @@ from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.times.clock import ClockWordError
 
 QUERY, _EXTENDED, _SYNC = 1, 2, 3
-"""Numbers of running statements: of a Query, of an Execute, and the COMMIT of a Sync."""
+"""Numbers of running statements: of a Query or a Run, of an Execute, and the COMMIT of a Sync."""
 _ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
 _TEXT_ERROR_CLASSES = ("0A", "22", "3F", "42")
 """Classes of the errors that planning a statement may raise."""
-_ENDS_GROUP = frozenset({Query, FunctionCall, Sync})
+_ENDS_GROUP = frozenset({Query, Run, FunctionCall, Sync})
 _KEEPS_UNCHECKED = frozenset({Parse, Bind, Describe})
 """They precede the Execute of the unnamed statement."""
+_IDLE, _FAILED = READY[TransactionStatus.NONE], TransactionStatus.FAILED
 _HAS_COPY = re.compile(r"(?:\A|;)\s*copy\b", re.IGNORECASE)
 _REPORTED = (
     *("server_version", "server_encoding", "client_encoding", "application_name", "DateStyle", "IntervalStyle", "TimeZone"),
@@ -129,8 +133,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._unchecked: tuple[Prepared, list[bytes | pa.Buffer], int] | None = None
         # The settings that the client was told.
         self._told = self._state.settings
-        self._handlers: dict[type, Callable[[Any], Awaitable[None]]] = {
+        self._handlers: dict[type, Callable[[Any], Awaitable[object]]] = {
             Query: self._query,
+            Run: self._run_request,
             Parse: self._parse,
             Bind: self._bind,
             Describe: self._describe,
@@ -149,7 +154,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     def begin(self, handshake: bytes, data: bytes) -> None:
         """Queue the answer to the Startup, and take the bytes that followed it."""
-        self.queue(handshake + READY[TransactionStatus.NONE])
+        self.queue(handshake + _IDLE)
         try:
             self._take(data)
         except ProtocolError as error:
@@ -160,41 +165,48 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _serve(self) -> None:
         if self._owes_ready:
             await self._finish()
-        if not self._inbox:
-            await self._flush()
-        session, inbox, side = self.session, self._inbox, self._side
-        while side.phase is not Phase.CLOSED and (message := inbox.popleft() if inbox else await self._read_message()) is not None:
+        session, inbox, side, handlers, closed = self.session, self._inbox, self._side, self._handlers, Phase.CLOSED
+        while side.phase is not closed:
+            if not inbox or self._outbox_bytes > self._limits.output_bytes:
+                await self._flush()
+            if (message := inbox.popleft() if inbox else await self._read_message()) is None:
+                return
             kind: type = type(message)
             try:
-                is_handled = kind in STEADY[side.phase] or side.receive(message)
+                if kind not in STEADY[side.phase] and not self._is_handled(message):
+                    continue
             except ProtocolError as error:
                 self._fault = error
                 return
-            if is_handled:
-                try:
-                    if kind is not Sync or self._is_implicit:
-                        await self._handlers[kind](message)
-                except ClientGoneError:
-                    raise
-                except Exception as error:
-                    # The root of a statement: a bug ends the statement, not the session, and its details stay in the log.
-                    kind = await self._fail(message, error)
-                if session.running_id:
-                    session.end_statement()
-                    self.is_reading_input = False
-                if self._unchecked is not None and kind not in _KEEPS_UNCHECKED:
-                    self._unchecked = None
-                if kind in _ENDS_GROUP:
-                    await self._finish()
-                # A cancellation that came too late for the statement must not interrupt its answer.  The next round handles it.  A session
-                # that is to end first answers all up to Sync: clients take an error before ReadyForQuery for a failure of their statement,
-                # which may have committed.
-                if session.is_interrupted or (session.ending is not None and (not inbox or kind in _ENDS_GROUP)):
-                    self._stop_serving()
-                    return
-            # A COPY reads further messages, also Terminate.
-            if not inbox or self._outbox_bytes > self._limits.output_bytes or self._side.phase is Phase.CLOSED:
-                await self._flush()
+            try:
+                if await handlers[kind](message) is Bind:
+                    kind = Bind
+            except ClientGoneError:
+                raise
+            except Exception as error:
+                # The root of a statement: a bug ends the statement, not the session, and its details stay in the log.
+                kind = await self._fail(message, error)
+            if session.running_id:
+                session.end_statement()
+                self.is_reading_input = False
+            if self._unchecked is not None and kind not in _KEEPS_UNCHECKED:
+                self._unchecked = None
+            if kind in _ENDS_GROUP:
+                await self._finish()
+            # A cancellation that came too late for the statement must not interrupt its answer.  The next round handles it.  A session
+            # that is to end first answers all up to Sync: clients take an error before ReadyForQuery for a failure of their statement,
+            # which may have committed.
+            if session.is_interrupted or (session.ending is not None and (not inbox or kind in _ENDS_GROUP)):
+                self._stop_serving()
+                return
+        await self._flush()
+
+    def _is_handled(self, message: ClientMessage) -> bool:
+        """Pass a message through the state machine.  Those of a Run return to the inbox, one by one.  Raises ProtocolError."""
+        if type(message) is Run:
+            self._inbox.extendleft(reversed(message.messages()))
+            return False
+        return self._side.receive(message)
 
     async def _fail(self, message: ClientMessage, error: Exception) -> type:
         """Answer a message with an error.  Return the class of the message that the client has sent."""
@@ -233,17 +245,18 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._owes_ready = False
         if self._is_implicit:
             await self._end_implicit("ROLLBACK")
-        if self._state.transaction is None and self._portals:
-            for name in list(self._portals) if self._state.cursors.by_name else ():
-                await self._close_portal(name)
+        state = self._state
+        if (transaction := state.transaction) is None:
+            if state.cursors.by_name:
+                for name in list(self._portals):
+                    await self._close_portal(name)
             self._portals.clear()
-        if self._state.settings is not self._told:
-            self.queue(reported_settings(self._state.settings, self._told))
-            self._told = self._state.settings
+        if state.settings is not self._told:
+            self.queue(reported_settings(state.settings, self._told))
+            self._told = state.settings
         if self._listener.channels:
             await self._queue_due_notifications()
-        transaction = self._state.transaction
-        self._outbox.append(READY[TransactionStatus.NONE if transaction is None else transaction.status])
+        self._outbox.append(_IDLE if transaction is None else READY[transaction.status])
 
     def _queue_notification(self, notification: Notification) -> None:
         self.queue(notification_response(notification.pid, notification.channel.name, notification.payload))
@@ -275,45 +288,30 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 found += await self.session.executor.prepare_in_thread(part)
         return found
 
-    async def run_statement(
-        self, statement: ParsedStatement, parameters: tuple[Parameter, ...], *, is_last: bool, portal: Portal | None = None
-    ) -> Result:
-        """Run a statement, perhaps that of a portal, and send its notices.  Raises SqlError.
+    async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], is_last: bool) -> Result:
+        """Run a statement, and send its notices.  Raises SqlError.
 
         is_last: no other statement of the same transaction follows.
         """
-        state = self._state
-        tree = statement.tree
+        state, session, tree = self._state, self.session, statement.tree
         if type(tree) is FetchStatement and (fetched := self._portals.get(tree.name)) is not None and fetched.tag is None:
             await self._open_portal(tree.name, fetched)
-        begin = Begin.NO
-        if state.transaction is None and not is_last and type(tree) is not TransactionStatement:
-            begin, self._is_implicit = Begin.IMPLICIT, True
-        state.has_committed = False
-        self.session.parameters = parameters
-        result = await self.session.executor.run(state, statement, parameters, begin=begin)
-        notices = result.notices
-        if self._is_implicit and isinstance(tree, TransactionStatement) and tree.verb is Verb.BEGIN and state.transaction is not None:
-            # BEGIN takes over what the statements before it have done.
-            self._is_implicit = state.transaction.is_implicit = False
-            notices = ()
-        if state.transaction is None:
-            self._is_implicit = False
-        for notice in notices:
+        state.has_committed, session.parameters = False, parameters
+        if is_last or state.transaction is not None or type(tree) is TransactionStatement:
+            result = await session.executor.run(state, statement, parameters)
+        else:
+            self._is_implicit = True
+            result = await session.executor.run(state, statement, parameters, begin=Begin.IMPLICIT)
+        if self._is_implicit:
+            if state.transaction is None:
+                self._is_implicit = False
+            elif isinstance(tree, TransactionStatement) and tree.verb is Verb.BEGIN:
+                # BEGIN takes over what the statements before it have done.
+                self._is_implicit = state.transaction.is_implicit = False
+                return result
+        for notice in result.notices:
             self.queue(notice_response(notice))
-        if portal is None:
-            return result
-        portal.has_rows = result.rows is not None or result.batches is not None
-        # The tag of a query that is read in steps counts the rows of the last step.
-        portal.tag = "" if result.batches is not None or (portal.has_rows and result.tag.startswith("SELECT")) else result.tag
-        described = portal.prepared.described
-        if (
-            portal.is_described
-            or described is None
-            or (described.columns if portal.has_rows else described.columns or ()) == result.columns
-        ):
-            return result
-        return await self._as_described(result, portal)
+        return result
 
     async def commit_implicit(self, running_id: int) -> None:
         """Commit the implicit transaction, if there is one."""
@@ -330,7 +328,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _query(self, message: Query) -> None:
         self.session.begin_statement(QUERY, message.text)
-        self._statements.remove("")
+        self._statements.by_name.pop("", None)
         if "" in self._portals:
             await self._close_portal("")
         self._unchecked = None
@@ -338,11 +336,13 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if not statements:
             await self.commit_implicit(QUERY)
             self._outbox.append(EMPTY_QUERY)
-        for left, statement in zip(range(len(statements) - 1, -1, -1), statements):
+        left = len(statements)
+        for statement in statements:
+            left -= 1
             if isinstance(statement, CopyCommand):
                 tag = await self._copying.run(statement, is_last=not left)
             else:
-                result = await self.run_statement(statement, (), is_last=not left)
+                result = await self.run_statement(statement, (), not left)
                 tag = await self._answer(result, (result.is_binary,))
             if left:
                 self.session.restart_timeout()
@@ -354,12 +354,11 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _answer(self, result: Result, binary: tuple[bool, ...], portal: Portal | None = None) -> str:
         """Send the rows of a result, and return its command tag.  Its columns come first, unless its portal was not described."""
-        rows, settings = result.rows, self._state.settings
-        if rows is None and result.batches is None:
+        if (rows := result.rows) is None and result.batches is None:
             if portal is not None and portal.is_described:
                 self._outbox.append(NO_DATA)
             return result.tag
-        description, _, encode = row_form(result.columns, binary, settings.formats, settings.encoding)
+        description, _, encode = row_form(result.columns, binary, self._state.settings.of_rows)
         if portal is None or portal.is_described:
             self._outbox.append(description)
             self._outbox_bytes += len(description)
@@ -383,6 +382,20 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         return rows
 
     # The extended protocol.
+
+    async def _run_request(self, message: Run) -> type | None:
+        """Handle the messages of a Run.  Return Bind if those after the Bind have returned to the inbox."""
+        if message.parse is not None:
+            await self._parse(message.parse)
+        portal = await self._bind(message.bind, QUERY)
+        if self._is_implicit or self.session.is_interrupted or type(portal.prepared.statement) is not ParsedStatement:
+            self._inbox.extendleft((Sync(), message.execute))
+            return Bind
+        self.session.begin_statement(QUERY, portal.prepared.text)
+        portal.is_described, self._has_run = message.execute.is_described, True
+        tag = await self._answer(await self._run_portal(portal, True), portal.binary, portal)
+        self._outbox.append(command_complete(tag))
+        return None
 
     async def _parse(self, message: Parse) -> None:
         name, self._unchecked = message.name, None
@@ -415,29 +428,31 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 prepared.declare(await self.session.executor.find_types(self._state, prepared.type_ids))
             prepared.described = await self.session.executor.describe(self._state, prepared.statement, prepared.types)
 
-    async def _bind(self, message: Bind) -> None:
-        if message.portal and (message.portal in self._portals or message.portal in self._state.cursors):
-            raise DuplicateCursorError(f'cursor "{message.portal}" already exists')
-        if len(self._portals) >= PORTALS_MAX:
+    async def _bind(self, message: Bind, running_id: int = _EXTENDED) -> Portal:
+        state, portals, name, values = self._state, self._portals, message.portal, message.values
+        if name and (name in portals or name in state.cursors):
+            raise DuplicateCursorError(f'cursor "{name}" already exists')
+        if len(portals) >= PORTALS_MAX:
             raise ProgramLimitError(f"a session has at most {PORTALS_MAX} portals", hint="Close some.")
         prepared = self._statements.find(message.statement)
-        if (transaction := self._state.transaction) is not None and transaction.status is TransactionStatus.FAILED:
+        if state.transaction is not None and state.transaction.status is _FAILED:
             self._check_not_failed(prepared)
         if prepared.described is None and UNKNOWN in compress(prepared.types, cycle(message.formats)):
             # Only the type that the context decides tells how to read a binary value.
             await self._described(prepared)
-        if self._state.cursors.by_name:
-            await self._close_portal(message.portal)
-        self._portals.pop(message.portal, None)
+        if state.cursors.by_name:
+            await self._close_portal(name)
+        portals.pop(name, None)
         try:
-            is_slow = prepared.needs_catalog or len(message.values) > VALUES_MAX or sum(map(length_hint, message.values)) > BYTES_MAX
-            parameters = None if is_slow else decoded_parameters(message, prepared, self._state.settings)
+            is_slow = prepared.needs_catalog or len(values) > VALUES_MAX or sum(map(length_hint, values)) > BYTES_MAX
+            parameters = None if is_slow else decoded_parameters(message, prepared, state.settings)
         except ClockWordError:
             parameters = None
         if parameters is None:
-            parameters = await slow_parameters(message, prepared, self.session, _EXTENDED)
-        self._portals[message.portal] = Portal(prepared, parameters, message.result_formats)
+            parameters = await slow_parameters(message, prepared, self.session, running_id)
+        portal = portals[name] = Portal(prepared, parameters, message.result_formats)
         self._outbox.append(BIND_COMPLETE)
+        return portal
 
     def _cursor_portal(self, name: str) -> Portal:
         """Return a cursor of DECLARE as a portal.  Raises UndefinedCursorError."""
@@ -483,9 +498,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self.queue(command_complete(await self._copying.run(prepared.statement, is_last=is_last)))
             return
         if portal.tag is None and not message.rows_max:
-            assert prepared.statement is not None, "a cursor has a tag"
-            result = await self.run_statement(prepared.statement, portal.parameters, is_last=is_last, portal=portal)
-            tag = await self._answer(result, portal.binary, portal)
+            tag = await self._answer(await self._run_portal(portal, is_last), portal.binary, portal)
             self._outbox.append(command_complete(tag))
             return
         if portal.tag is None:
@@ -510,15 +523,20 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         rows = await self._send_rows(Result("SELECT", columns=result.columns, batches=result.batches), portal.binary)
         self.queue(PORTAL_SUSPENDED if rows.sent == message.rows_max else command_complete(portal.tag or rows.tag))
 
-    async def _as_described(self, result: Result, portal: Portal) -> Result:
-        """Check the result of a portal against the columns that the client may have been told.  Raises FeatureNotSupportedError."""
+    async def _run_portal(self, portal: Portal, is_last: bool) -> Result:
+        """Run the statement of a portal, and check its result against the columns that the client may have been told.  Raises SqlError."""
         prepared = portal.prepared
-        assert prepared.described is not None, prepared.text
-        if prepared.described.columns is None and prepared.was_told:
+        assert type(prepared.statement) is ParsedStatement, prepared.text
+        result = await self.run_statement(prepared.statement, portal.parameters, is_last)
+        portal.tag, portal.has_rows = result.tag, result.rows is not None or result.batches is not None
+        if portal.is_described or (described := prepared.described) is None:
+            return result
+        if (described.columns if portal.has_rows else described.columns or ()) == result.columns:
+            return result
+        if described.columns is None and prepared.was_told:
             # Only running it tells the columns of BACKUP and the like, and a client cannot read rows that it was told not to expect.
             return Result(result.tag) if result.batches is None else result
-        call = PreparedCall(statement=prepared.described.statement, parameters=portal.parameters, columns=prepared.described.columns)
-        return await check_columns(call, result)
+        return await check_columns(PreparedCall(statement=described.statement, parameters=(), columns=described.columns), result)
 
     async def _open_portal(self, name: str, portal: Portal, rows_max: int = 0) -> None:
         """Run the statement of a portal whose rows are read in steps.  rows_max: of the first step."""
@@ -526,12 +544,14 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         assert isinstance(statement, ParsedStatement), portal.prepared.text
         self._state.portal_rows_max = 0 if statement.row_tree is None else rows_max
         try:
-            result = await self.run_statement(statement, portal.parameters, is_last=False, portal=portal)
+            result = await self._run_portal(portal, False)
         finally:
             self._state.portal_rows_max = 0
         if portal.is_described:
             self.queue(describe_rows(result.columns if result.has_rows else None, portal.binary))
         if result.has_rows:
+            # The tag of a query that is read in steps counts the rows of the last step.
+            portal.tag = "" if result.batches is not None or result.tag.startswith("SELECT") else result.tag
             portal.cursor = self.session.executor.cursor_of(result)
             self._state.cursors.add(name, portal.cursor)
 
@@ -574,7 +594,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         """Return the next message with rows of COPY, or their end.  Raises SqlError."""
         while (message := await self._read_message()) is not None:
             try:
-                is_handled = self._side.receive(message)
+                is_handled = self._is_handled(message)
             except ProtocolError as error:
                 raise ProtocolViolationError(str(error)) from None
             if isinstance(message, TooLarge):
@@ -588,11 +608,15 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         raise SqlConnectionError("the client disconnected before the end of its rows")
 
     def _take(self, data: bytes) -> None:
+        self._has_run, size, encoding = False, len(data), self._state.settings.encoding
+        if size <= self._reader.whole_bytes_max and (encoding is None or data.isascii()) and (request := decode_request(data)) is not None:
+            self._inbox.append(request)
+            self._inbox_bytes += size
+            return
         # Dropped bytes take no memory.
-        self._inbox_bytes += max(len(data) - self._reader.bytes_to_drop, 0)
-        self._has_run = False
+        self._inbox_bytes += max(size - self._reader.bytes_to_drop, 0)
         messages, self._announced_bytes = self._reader.receive(data), self._reader.announced_bytes
-        if (encoding := self._state.settings.encoding) is not None:
+        if encoding is not None:
             messages = [from_client(kind, fields, encoding) for kind, fields in messages]
         self._inbox += decode_messages(joined_rows(messages) if self.is_reading_input else messages)
 

@@ -44,7 +44,7 @@ class CopyConnection(Protocol):
 
     session: Session
 
-    async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], *, is_last: bool) -> Result:
+    async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], is_last: bool) -> Result:
         """Run a statement."""
 
     def queue(self, data: bytes) -> None:

@@ -30,7 +30,7 @@ class CallConnection(Protocol):
 
     session: Session
 
-    async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], *, is_last: bool) -> Result:
+    async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], is_last: bool) -> Result:
         """Run a statement."""
 
     async def commit_implicit(self, running_id: int) -> None:

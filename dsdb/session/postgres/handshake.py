@@ -101,7 +101,7 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
     database = first.parameters.get("database") or name
     session = await _log_in(stream, data, admission, client, user=name, database=database, settings=_settings(first.parameters))
     session.cancel_secret = secrets.randbits(32)
-    reader = MessageReader(message_bytes_max=admission.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()), joins_endings=True)
+    reader = MessageReader(message_bytes_max=admission.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
     if client.is_replication and admission.publisher is not None:
         connection: PostgresConnection = ReplicationConnection(stream, session, admission.limits, reader, admission.publisher)
     else:

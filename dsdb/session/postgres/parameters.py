@@ -11,7 +11,7 @@ from itertools import cycle
 from dsdb.protocol.postgres.messages import Bind
 from dsdb.protocol.postgres.transcoding import decode_binary
 from dsdb.protocol.postgres.values import check_binary_type, decode_parameter
-from dsdb.session.postgres.prepared import ParameterForm, Prepared
+from dsdb.session.postgres.prepared import Decoder, Prepared
 from dsdb.session.session import Session
 from dsdb.sql.errors import ProtocolViolationError
 from dsdb.sql.resources.memory_budget import Holding, hold_items
@@ -23,6 +23,7 @@ from dsdb.sql.types.builtin.integers import SAFE_DIGITS
 from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, UNKNOWN
 from dsdb.sql.types.times.clock import read_by_clock
+from dsdb.storage.python_source import Source
 
 FORMS_MAX = 16
 """Combinations of text and binary values that are kept for one list of types."""
@@ -36,42 +37,35 @@ def decoded_parameters(message: Bind, prepared: Prepared, settings: Settings) ->
             f'bind message supplies {len(message.values)} parameters, but prepared statement "{message.statement}" requires '
             f"{prepared.parameters}"
         )
-    if not message.values:
-        return ()
-    found: list[Parameter] = []
-    arrays: list[Holding] = []
-    forms = prepared.forms.get(message.formats) or _forms(message, prepared)
-    for data, (type_, is_binary, digits, size, is_text) in zip(message.values, forms):
-        if data is None and (is_text or digits or size > 0):
-            found.append(Parameter(type_, None))
-        elif data and len(data) <= digits and data.isdigit():
-            found.append(Parameter(type_, int(data)))
-        elif data and len(data) == size:
-            found.append(Parameter(type_, int.from_bytes(data, signed=True)))
-        elif data and is_text and data.isascii() and 0 not in data:
-            found.append(Parameter(type_, data.decode()))
-        else:
-            found.append(_parameter(data, len(found), is_binary, prepared, settings, arrays))
-    return tuple(found)
+    return (prepared.decoders.get(message.formats) or _decoder(message.formats, prepared))(message.values, prepared, settings, [])
 
 
-def _forms(message: Bind, prepared: Prepared) -> list[ParameterForm]:
-    """Decide how the values of a Bind are read, for all that have the same formats."""
-    pairs = list(zip(prepared.types, cycle(message.formats or [False])))
+def _decoder(formats: tuple[bool, ...], prepared: Prepared) -> Decoder:
+    """Compile the decoder for the Binds that have some formats.  Integers and ASCII texts need no further call."""
+    pairs = list(zip(prepared.types, cycle(formats or [False])))
     known = {
-        (type_, is_binary): (type_, True, 0, _INTEGER_BYTES.get(type_, -1), type_ in PLAIN_TEXTS)
+        (type_, is_binary): (type_, 0, _INTEGER_BYTES.get(type_, 0), type_ in PLAIN_TEXTS, True)
         if is_binary
-        else (type_, False, SAFE_DIGITS.get(type_, 0), -1, type_ in PLAIN_TEXTS or type_ == UNKNOWN)
+        else (type_, SAFE_DIGITS.get(type_, 0), 0, type_ in PLAIN_TEXTS or type_ == UNKNOWN, False)
         for type_, is_binary in dict.fromkeys(pairs)
     }
-    if len(prepared.forms) >= FORMS_MAX:
-        prepared.forms.clear()
-    return prepared.forms.setdefault(message.formats, [known[pair] for pair in pairs])
+    source = Source("decode_parameters", "values, prepared, settings, arrays")
+    new, other = source.bind(Parameter, "new"), source.bind(_parameter, "other")
+    cases = [
+        (2, "{0} and len({0}) <= {2} and {0}.isdigit()", new + "({1}, int({0}))"),
+        (3, "{0} and len({0}) == {3}", new + "({1}, int.from_bytes({0}, signed=True))"),
+        (4, "{0} and {0}.isascii() and 0 not in {0}", new + "({1}, {0}.decode())"),
+    ]
+    forms = [(*known[pair], at) for at, pair in enumerate(pairs)]
+    source.line(f"return tuple({source.each('values', forms, cases, other + '({0}, {6}, {5}, prepared, settings, arrays)')})")
+    if len(prepared.decoders) >= FORMS_MAX:
+        prepared.decoders.clear()
+    return prepared.decoders.setdefault(formats, source.function())
 
 
 def _parameter(data: bytes | None, at: int, is_binary: bool, prepared: Prepared, settings: Settings, arrays: list[Holding]) -> Parameter:
     """Decode any value.  arrays: gets the memory of a long array."""
-    type_, formats, encoding = prepared.types[at], settings.formats, settings.encoding
+    type_ = prepared.types[at]
     if is_binary and type_ == UNKNOWN and prepared.described is not None:
         type_ = prepared.described.types[at]
         if data is not None and at < len(prepared.type_ids):
@@ -80,6 +74,7 @@ def _parameter(data: bytes | None, at: int, is_binary: bool, prepared: Prepared,
         type_ = sent_type(type_, is_binary=is_binary)
     if data is None:
         return Parameter(type_, None)
+    formats, encoding = settings.formats, settings.encoding
     if len(data) > BYTES_MAX and type_.is_array:
         arrays.append(hold_items(min(len(data) // 4, int.from_bytes(data[12:16])) if is_binary else data.count(b",")))
     if encoding is None:
@@ -102,6 +97,6 @@ async def slow_parameters(message: Bind, prepared: Prepared, session: Session, r
     for at, type_ in enumerate(prepared.types if prepared.needs_catalog else ()):
         if needs_conversion(type_):
             found[at] = await executor.convert(state, found[at], type_)
-    session.count_next_runs(-1)
-    session.end_statement(is_recorded=False)
+    session.runs = 0
+    session.end_statement()
     return tuple(found)

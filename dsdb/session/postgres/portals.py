@@ -21,14 +21,12 @@ from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
-from dsdb.sql.session.settings.values import Settings
+from dsdb.sql.session.settings.values import RowSettings, Settings
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted
-from dsdb.sql.types.encodings import ClientEncoding
-from dsdb.sql.types.styles.formats import Formats
 
 PORTALS_MAX = 1_000
 """Portals of one session."""
@@ -48,15 +46,14 @@ class RowForm(NamedTuple):
 _FORMS_MAX = 1_024
 # The columns are identified by their tuple, because cached plans return the same one each time, and hashing it costs more than making the
 # form.  The entry keeps the tuple alive, so that no other tuple gets its id.
-_forms: dict[tuple[int, tuple[bool, ...], Formats, ClientEncoding | None], tuple[Sequence[ResultColumn], RowForm]] = {}
+_forms: dict[tuple[int, tuple[bool, ...], RowSettings], tuple[Sequence[ResultColumn], RowForm]] = {}
 
 
-def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], formats: Formats, encoding: ClientEncoding | None) -> RowForm:
+def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], settings: RowSettings) -> RowForm:
     """Return the form of a result's rows.  binary: as `is_binary` reads it.  Raises ProgramLimitError, FeatureNotSupportedError."""
-    key = (id(columns), binary, formats, encoding)
-    cached = _forms.get(key)
-    if cached is not None and cached[0] is columns:
+    if (cached := _forms.get(key := (id(columns), binary, settings))) is not None:
         return cached[1]
+    formats, encoding = settings
     if len(_forms) >= _FORMS_MAX:
         _forms.clear()
     are_binary = [is_binary(binary, at, len(columns)) for at in range(len(columns))]
@@ -81,7 +78,7 @@ class OpenRows:
         self._tag = result.tag
         self._has_count = result.batches is None
         encoding = None if is_utf8 else settings.encoding
-        _, self._encoders, self.encode = row_form(self.columns, binary if self.columns else (), settings.formats, encoding)
+        _, self._encoders, self.encode = row_form(self.columns, binary if self.columns else (), (settings.formats, encoding))
         self._rows: list[Row] = result.rows or []
         self._at = 0
         self.part_rows = PART_ROWS

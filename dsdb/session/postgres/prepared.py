@@ -4,7 +4,7 @@ Named ones share their names with those of PREPARE, so EXECUTE and DEALLOCATE kn
 even one that fails, or the next Query.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TypeAlias
 
@@ -16,20 +16,22 @@ from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
+from dsdb.sql.ir.scalars import Parameter
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
+from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import VALUES_MAX
+from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.prepared import PREPARED_MAX
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
-ParameterForm: TypeAlias = tuple[SqlType, bool, int, int, bool]
-"""How a parameter is read, so that integers and ASCII texts need no decoder: its type; whether it is binary; the digits of the longest
-integer as text; the size of a binary integer, else -1; and whether ASCII stands for itself."""
-Forms: TypeAlias = dict[tuple[bool, ...], list[ParameterForm]]
+Decoder: TypeAlias = Callable[[Sequence[bytes | None], "Prepared", Settings, list[Holding]], tuple[Parameter, ...]]
+"""Decodes the values of a Bind.  The list gets the memory of long arrays.  Raises SqlError."""
+Decoders: TypeAlias = dict[tuple[bool, ...], Decoder]
 
 
-def _declared(type_ids: tuple[int, ...], count: int) -> tuple[tuple[SqlType, ...], bool, Forms]:
+def _declared(type_ids: tuple[int, ...], count: int) -> tuple[tuple[SqlType, ...], bool, Decoders]:
     needs_catalog = not NAME_TYPE_IDS.isdisjoint(type_ids) or max(type_ids, default=0) >= FIRST_OID
     return tuple(map(sql_type, type_ids)) + (UNKNOWN,) * (count - len(type_ids)), needs_catalog, {}
 
@@ -53,12 +55,12 @@ class Prepared:
         self.parameters = statement.parameters if isinstance(statement, ParsedStatement) else len(type_ids)
         """Their number."""
         declare = _known_declared if self.parameters + len(type_ids) <= VALUES_MAX else _declared
-        types, needs_catalog, forms = declare(type_ids, self.parameters)
+        types, needs_catalog, decoders = declare(type_ids, self.parameters)
         self.types = types
         """The declared type of each parameter; UNKNOWN if it has none, or one that dsdb lacks."""
         self.needs_catalog = needs_catalog
         """Whether a declared type may be a user's, or names objects."""
-        self.forms = forms
+        self.decoders = decoders
         """Those of its types, by the formats of a Bind.  Statements with the same types share them."""
         self.described: PreparedStatement | None = None
         self.was_told = False
@@ -67,7 +69,7 @@ class Prepared:
     def declare(self, found: Sequence[SqlType]) -> None:
         """Take the users' types that the catalogue has for `type_ids`."""
         own = [sql_type(oid) if type_.is_unknown else type_ for oid, type_ in zip(self.type_ids, found)]
-        self.types, self.forms = (*own, *self.types[len(own) :]), {}
+        self.types, self.decoders = (*own, *self.types[len(own) :]), {}
 
     @property
     def is_planned(self) -> bool:
@@ -80,45 +82,45 @@ class PreparedStatements:
 
     def __init__(self, state: SessionState) -> None:
         self._state = state
-        self._statements: dict[str, Prepared] = {}
+        self.by_name: dict[str, Prepared] = {}
 
     def make_room(self, name: str) -> None:
         """Drop the unnamed statement, or check that a name is free.  Raises DuplicatePreparedStatementError, ProgramLimitError."""
         if not name:
-            self._statements.pop("", None)
+            self.by_name.pop("", None)
             return
         self._forget_deallocated(name)
-        if name in self._state.prepared or name in self._statements:
+        if name in self._state.prepared or name in self.by_name:
             raise DuplicatePreparedStatementError(f'prepared statement "{name}" already exists')
-        if len(self._statements) >= PREPARED_MAX:
-            for known in list(self._statements):
+        if len(self.by_name) >= PREPARED_MAX:
+            for known in list(self.by_name):
                 self._forget_deallocated(known)
-        if len(self._statements) >= PREPARED_MAX:
+        if len(self.by_name) >= PREPARED_MAX:
             raise ProgramLimitError(f"a session has at most {PREPARED_MAX} prepared statements", hint="Close some.")
 
     def add(self, name: str, prepared: Prepared) -> None:
         """Keep a statement, after `make_room`.  Raises OutOfMemoryError."""
         if name and prepared.described is not None:
             self._state.take_prepared(name, prepared.described)
-        self._statements[name] = prepared
+        self.by_name[name] = prepared
 
     def remove(self, name: str) -> None:
         """Drop a statement, if it exists."""
-        self._statements.pop(name, None)
+        self.by_name.pop(name, None)
         self._state.prepared.pop(name, None)
 
     def find(self, name: str) -> Prepared:
         """Return a statement.  Raises UndefinedPreparedStatementError."""
-        prepared = self._statements.get(name)
+        prepared = self.by_name.get(name)
         if name and prepared is not None and prepared.described is not self._state.prepared.get(name):
             self._forget_deallocated(name)
-            prepared = self._statements.get(name)
+            prepared = self.by_name.get(name)
         if prepared is None and name in self._state.prepared:
             described = self._state.prepared[name]
-            prepared = self._statements[name] = Prepared(described.statement.text, described.statement)
+            prepared = self.by_name[name] = Prepared(described.statement.text, described.statement)
             if any(id_of_type(type_) for type_ in described.types):
                 prepared.type_ids, prepared.needs_catalog = tuple(map(type_oid, described.types)), True
-            prepared.types, prepared.described, prepared.forms = described.types, described, {}
+            prepared.types, prepared.described, prepared.decoders = described.types, described, {}
         if prepared is None:
             raise UndefinedPreparedStatementError(
                 f'prepared statement "{name}" does not exist' if name else "unnamed prepared statement does not exist"
@@ -126,6 +128,6 @@ class PreparedStatements:
         return prepared
 
     def _forget_deallocated(self, name: str) -> None:
-        prepared = self._statements.get(name) if name else None
+        prepared = self.by_name.get(name) if name else None
         if prepared is not None and prepared.described is not None and self._state.prepared.get(name) is not prepared.described:
-            del self._statements[name]
+            del self.by_name[name]

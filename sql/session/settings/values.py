@@ -7,7 +7,7 @@ import contextlib
 import math
 from collections.abc import Mapping
 from functools import cached_property
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidParameterError
@@ -21,6 +21,8 @@ from dsdb.sql.types.styles.formats import FORMAT_SETTINGS, Formats
 REPLICATION_ROLE = "session_replication_role"
 SUPERUSER_SETTINGS = frozenset({REPLICATION_ROLE, "log_min_duration_statement", "log_statement"})
 _NAMES = ("session_memory", "statement_memory")
+
+RowSettings: TypeAlias = tuple[Formats, ClientEncoding | None]
 
 
 class RoleIds(NamedTuple):
@@ -144,6 +146,11 @@ class Settings(dict[str, str]):
     def encoding(self) -> ClientEncoding | None:
         """The encoding of the client's texts; None if they need no conversion."""
         return converting_encoding(self["client_encoding"])
+
+    @cached_property
+    def of_rows(self) -> RowSettings:
+        """The settings on which the bytes of a result depend."""
+        return self.formats, self.encoding
 
     @cached_property
     def memory_bytes(self) -> tuple[int, int]:
