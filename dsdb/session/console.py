@@ -136,7 +136,8 @@ class ConsoleText:
             except Exception as error:
                 # The root of a statement: a bug ends the text, and its details stay in the log.
                 answer.error = described(session.fail_statement(error))
-            session.end_statement(is_recorded=not self._request.is_own)
+            session.runs = 0 if self._request.is_own else 1
+            session.end_statement()
         if session.running_id:
             reason, _ = session.take_interruption()
             if reason is not None:

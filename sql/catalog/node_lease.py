@@ -140,8 +140,8 @@ class NodeLease:
         """When the node last answered one of them, on its clock."""
         self._switched = trio.Event()
         """Is set, and replaced, with each new edition."""
-        self._users: dict[int, int] = {}
-        """Edition → number of running statements that use it."""
+        self._users: list[int] = []
+        """The edition of each running statement."""
         self._expirations: dict[int, Timestamp] = {}
         """Edition → end of its lease, of the earlier editions that may be in use under an unexpired lease."""
         self._row: LeaseRow | None = None
@@ -177,7 +177,7 @@ class NodeLease:
         catalog = self._current
         if catalog is not None:
             self._is_used = True
-            self._users[catalog.edition] = self._users.get(catalog.edition, 0) + 1
+            self._users.append(catalog.edition)
         return catalog
 
     def present_nowait(self) -> Catalog | None:
@@ -193,15 +193,11 @@ class NodeLease:
 
     def release(self, catalog: Catalog) -> None:
         """End a statement's use of a catalogue."""
-        left = self._users[catalog.edition] - 1
-        if left:
-            self._users[catalog.edition] = left
-        else:
-            del self._users[catalog.edition]
+        self._users.remove(catalog.edition)
 
     def resume(self, catalog: Catalog) -> bool:
         """Take a given version, such as one that was released for a while.  Return False if it is outdated and must not be used."""
-        self._users[catalog.edition] = self._users.get(catalog.edition, 0) + 1
+        self._users.append(catalog.edition)
         return self.is_current(catalog)
 
     def is_current(self, catalog: Catalog) -> bool:

@@ -36,7 +36,8 @@ _READERS_MAX = 8
 def formats_of(settings: Mapping[str, str]) -> Formats:
     """Return the formats of a session's settings."""
     found = Formats(*[settings[name] for name in FORMAT_SETTINGS])
-    return found._replace(float_digits=DEFAULT_FORMATS.float_digits) if int(found.float_digits) > 0 else found
+    found = found._replace(float_digits=DEFAULT_FORMATS.float_digits) if int(found.float_digits) > 0 else found
+    return DEFAULT_FORMATS if found == DEFAULT_FORMATS else found
 
 
 @contextmanager

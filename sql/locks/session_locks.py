@@ -11,7 +11,7 @@ Invariants:
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from itertools import islice
 
@@ -30,6 +30,7 @@ RELEASE_S = 2.0
 """How long the end of a statement waits until its releases are stored.  After that they are stored in the background."""
 DRAFT_MS = 9_000
 """Time limit of a small commit of schema changes.  The lease on locks lasts as long between its regular renewals."""
+_NO_TABLES = 0, frozenset[int]()
 
 
 class LockLostError(SqlError):
@@ -78,6 +79,8 @@ class SessionLocks:
         self._unknown_until = MIN_TIMESTAMP
         """Deadline of the last such commit whose outcome is unknown."""
         self._is_lost = False
+        self._locked_tables: tuple[int, Set[int]] = _NO_TABLES
+        """The result of `locked_tables` for so many of the transaction's first locks."""
 
     # Taking and releasing.
 
@@ -115,13 +118,19 @@ class SessionLocks:
         """Return the explicit locks that the transaction has neither in their own modes nor in stronger ones."""
         return [lock for lock in dict.fromkeys(locks) if not any(each in self.of_transaction for each in _at_least(lock))]
 
-    def locked_tables(self, count: int | None = None) -> set[int]:
+    def locked_tables(self, count: int | None = None) -> Set[int]:
         """Return the ids of the tables on which the transaction has more than a reader's lock.  count: only by its first locks."""
-        reading, table = LockMode.ACCESS_SHARE, TargetKind.TABLE
-        return {target.number for target, mode, _ in islice(self.of_transaction, count) if mode is not reading and target.kind is table}
+        count = len(self.of_transaction) if count is None else min(count, len(self.of_transaction))
+        known, tables = self._locked_tables if self._locked_tables[0] <= count else _NO_TABLES
+        if known < count:
+            further, reading, table = islice(self.of_transaction, known, count), LockMode.ACCESS_SHARE, TargetKind.TABLE
+            tables = tables | {target.number for target, mode, _ in further if mode is not reading and target.kind is table}
+            self._locked_tables = count, tables
+        return tables
 
     def give_back(self, locks: Iterable[Lock]) -> None:
         """Release locks of the transaction, in the background.  It must have taken them after its last savepoint."""
+        self._locked_tables = _NO_TABLES
         for lock in locks:
             self.of_transaction.pop(lock, None)
             self.withdraw(lock)
@@ -175,8 +184,10 @@ class SessionLocks:
     def keep_first(self, count: int) -> None:
         """Release the transaction's locks except the first ones, at its end or at a rollback to a savepoint."""
         self.transactions += not count
+        self._locked_tables = _NO_TABLES
         if not count and not self.claims:
             self.of_transaction.clear()
+            return
         while len(self.of_transaction) > count:
             lock, _ = self.of_transaction.popitem()
             if lock in self.claims:

@@ -62,6 +62,28 @@ class TableCounts(msgspec.Struct, array_like=True):
             _add_fields(self.indexes.setdefault(index_id, IndexCounts()), counts, IndexCounts.__struct_fields__)
 
 
+class RecentScans(dict[tuple[int, int, tuple[int, ...], bool], IndexCounts]):
+    """Scans that are not in the counts of their tables yet.
+
+    A key has the ids of a table, of its database and of the indexes, none for a sequential scan, and whether they cover the query.
+    """
+
+    def __missing__(self, path: tuple[int, int, tuple[int, ...], bool]) -> IndexCounts:
+        return self.setdefault(path, IndexCounts())
+
+    def move_to(self, tables: dict[int, TableCounts]) -> None:
+        """Add them to the counts of tables, by id."""
+        while self:
+            (table_id, database_id, index_ids, is_covering), recent = self.popitem()
+            counts = tables.setdefault(table_id, TableCounts(table_id, database_id))
+            if not index_ids:
+                counts.scans += recent.scans
+                counts.scanned_rows += recent.entries
+            for at, index_id in enumerate(index_ids):
+                recent.rows = 0 if is_covering or at else recent.entries
+                _add_fields(counts.indexes.setdefault(index_id, IndexCounts()), recent, IndexCounts.__struct_fields__)
+
+
 class DatabaseCounts(msgspec.Struct, array_like=True):
     """The work in a database.  since_us: wall clock at which the counting began."""
 
@@ -151,6 +173,7 @@ class Counters:
         self._started_us = now()
         self.tables: dict[int, TableCounts] = {}
         """By table id."""
+        self.scans = RecentScans()
         self._databases: dict[int, DatabaseCounts] = {}
         """By database id, without the counts in `tables`."""
         self._running: dict[Progress, None] = {}
@@ -170,14 +193,15 @@ class Counters:
     @property
     def is_crowded(self) -> bool:
         """Whether it counts so many tables and databases that `forget_dropped` is due."""
-        return len(self.tables) + len(self._databases) > self._objects_max
+        return len(self.tables) + len(self.scans) + len(self._databases) > self._objects_max
 
     def forget_dropped(self, has_table: Callable[[int], object], has_database: Callable[[int], object]) -> None:
         """Move the counts of tables that no longer exist into those of their databases, and drop those of such databases."""
+        self.scans.move_to(self.tables)
         for counts in [counts for counts in self.tables.values() if not has_table(counts.table_id)]:
             self.of_database(counts.database_id).add_table(self.tables.pop(counts.table_id))
         self._databases = {number: counts for number, counts in self._databases.items() if has_database(number)}
-        self._objects_max = max(OBJECTS_MIN, 2 * (len(self.tables) + len(self._databases)))
+        self._objects_max = max(OBJECTS_MIN, 4 * (len(self.tables) + len(self._databases)))
 
     @contextmanager
     def showing(self, progress: Progress) -> Iterator[Progress]:
@@ -190,6 +214,7 @@ class Counters:
 
     def report(self, request: CountsRequest) -> NodeCounts:
         """Answer a request."""
+        self.scans.move_to(self.tables)
         if request.resets and request.database_id is not None:
             self._reset(request.database_id, request.table_id)
         databases = {number: msgspec.structs.replace(counts) for number, counts in self._databases.items()}

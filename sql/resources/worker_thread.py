@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence, Sized
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
+from operator import length_hint
 from typing import Any, ParamSpec, TypeVar, cast
 
 import trio
@@ -47,10 +48,9 @@ T = TypeVar("T")
 
 def are_heavy(values: Sequence[Any]) -> bool:
     """Tell whether a statement with these parameters is heavy."""
-    for value in values:
-        if type(value) in _LENGTHS_MAX and len(value) > _LENGTHS_MAX[type(value)]:
-            return True
-    return len(values) > VALUES_MAX
+    if len(values) > VALUES_MAX:
+        return True
+    return sum(map(length_hint, values)) > ITEMS_MAX and any(length_hint(each) > _LENGTHS_MAX.get(type(each), math.inf) for each in values)
 
 
 def are_short(values: Sequence[Any], text: str) -> bool:

@@ -1,1 +1,1 @@
-"""Takes a statement through planning, attempts and the commit.  Start with `executor`, then `duties`."""
+"""Takes a statement through planning, attempts and the commit.  Start with `executor`, then `attempt`."""

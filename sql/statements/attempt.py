@@ -1,110 +1,141 @@
-"""One attempt at a statement: plan it for a version of the catalogue, and run it in a transaction, with its duties."""
+"""One attempt at a statement: a function that is composed of the duties around its plan.  Each duty writes its lines, or nothing.
 
-from collections.abc import Iterator, Sequence
+    session      time limit, cancellation, statistics of statements       `dsdb.session.session`: a sweep, which costs a short run nothing
+     executor    admission, counters, retries outside a block             `executor`
+      block      replay after a conflict, reruns under READ COMMITTED     `transactions`
+       attempt   BEFORE ▸ RUN, with the session's formats ▸ ALWAYS, also after an error ▸ LAST
+
+The outer three enclose attempts, and do little unless one fails or the node is overloaded.
+
+Invariants:
+- Whether a duty applies depends only on the `Case`.  All else it checks when it runs.
+- The lines name nothing of a plan, so all plans of a case share one function.  They call ordinary functions to wait or to fail.
+"""
+
+import enum
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import cache
+from typing import Any, NamedTuple, TypeAlias
 
-from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.errors import SqlError
+from dsdb.sql.bind.context.effects import is_always_serializable, only_writes
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.functions.arrays.search import forget_hashed_arrays
-from dsdb.sql.functions.formats import enter_formats, leave_formats
+from dsdb.sql.functions.call_record import RUNNING_CALLS
+from dsdb.sql.functions.formats import current_formats, enter_formats, leave_formats
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
-from dsdb.sql.ports.transactions import DeadlineExceededError, TransactionRetryError
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import are_heavy, mark_statement, run_in_thread
-from dsdb.sql.session.commands.settings import MissingRoleError
 from dsdb.sql.session.context.epochs import begin_epoch
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
-from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish_error, translate_errors
-from dsdb.sql.session.state.attempt import Attempt
+from dsdb.sql.session.context.port_failures import translate_errors
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
-from dsdb.sql.session.state.session_state import statement_values
-from dsdb.sql.statements.audit import note_failure
-from dsdb.sql.statements.duties import Scope, Situation, compose
+from dsdb.sql.statements.audit import note_statement
 from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
+from dsdb.sql.statements.failures import fail_attempt
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.sql.statements.table_use import checked_reads, enter_tables, finish_statement
+from dsdb.sql.statements.transactions.block_catalog import keep_catalog, note_use
+from dsdb.sql.statements.transactions.recording import is_recorded, record_result
+from dsdb.sql.statements.transactions.statement_commit import commit_statement
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
-from dsdb.storage.errors import UnknownLayoutError
+from dsdb.storage.python_source import Source
 
 
-async def run_attempt(
+class Scope(enum.IntEnum):
+    """The transaction of a statement."""
+
+    AUTOCOMMIT = 0
+    BLOCK = 1
+    SNAPSHOT = 2
+    """A block under READ COMMITTED, in which the statement has a snapshot of its own, and can run again."""
+    PROCEDURE = 3
+    """CALL or DO outside a block, which ends its transactions itself."""
+
+
+class Case(NamedTuple):
+    """The facts about a plan and its scope that decide about its duties."""
+
+    is_alone: bool
+    is_in_block: bool
+    has_snapshot: bool
+    reads_past: bool
+    is_query: bool
+    """Whether it is a query or a change of rows."""
+    is_plain_read: bool
+    is_pure: bool
+    """Whether it is a plain read without volatile calls."""
+    is_reading: bool
+    is_always_serializable: bool
+    changes_tables: bool
+    may_run_together: bool
+    may_be_heavy: bool
+    is_recorded: bool
+    has_effects: bool
+    needs_block: bool
+
+
+AttemptFunction: TypeAlias = Callable[[CachedPlan, Execution, ParsedStatement, Sequence[Parameter], int], Coroutine[Any, Any, Result]]
+"""Runs a plan once.  Its last argument is the value of now()."""
+_Duty: TypeAlias = tuple[Callable[[Case], bool], str, *tuple[object, ...]]
+"""The cases that have a duty, its lines, and the functions that these call as {0}, {1} and so on."""
+
+
+def run_attempt(
     planner: StatementPlanner, execution: Execution, statement: ParsedStatement, parameters: Sequence[Parameter], now: int, scope: Scope
-) -> Result:
-    """Run a statement once, with its duties.  now: the value of now().
+) -> Coroutine[Any, Any, Result]:
+    """Run a statement once, with its duties, and release the catalogue.  now: the value of now().  The caller awaits it at once.
 
     Raises DeadlineExceededError if the catalogue's lease must be renewed first; FencedTableError, TransactionRetryError, PortError,
     SqlErrors.
     """
-    catalog, session, services, attempt = execution.catalog, execution.session, execution.services, execution.attempt
+    session, catalog = execution.session, execution.catalog
+    try:
+        cached = planner.known_plan(session, statement, parameters, catalog) if session.epoch.catalog is catalog else None
+    except Exception:
+        cached = None  # the error recurs where the catalogue is released after it
+    if cached is None or (attempt := cached.attempts.get(scope)) is None:
+        return _plan_and_run(planner, execution, statement, parameters, now, scope)
+    running: Coroutine[Any, Any, Result] = attempt(cached, execution, statement, parameters, now)
+    return running
+
+
+async def _plan_and_run(
+    planner: StatementPlanner, execution: Execution, statement: ParsedStatement, parameters: Sequence[Parameter], now: int, scope: Scope
+) -> Result:
+    session, catalog, services = execution.session, execution.catalog, execution.services
     session.reads_past = statement.as_of is not None or (session.transaction is not None and session.transaction.is_historical)
-    session.now, execution.text, attempt.statement, cached = now, statement.text, statement, None
-    if not (is_replay := attempt.is_replay):
+    session.now, execution.text = now, statement.text
+    if not execution.attempt.is_replay:
         session.statement_began = services.now() if execution.is_in_block else now
     try:
-        epoch = session.epoch if session.epoch.catalog is catalog else begin_epoch(session, statement, catalog, services)
-        if (cached := planner.known_plan(session, statement, parameters, catalog)) is None:
-            cached = await planner.plan_in_thread(session, statement, parameters, catalog)
-            epoch = epoch if epoch.catalog is catalog else begin_epoch(session, statement, catalog, services)
-        execution.tables, execution.plan = cached.tables, cached.plan
-        has_claims, is_audited = bool(session.locks.claims), services.audit is not None and services.audit.is_on
-        situation = Situation(scope, execution.holds_catalog, session.reads_past, epoch.is_guarded, has_claims, is_audited, is_replay)
-        if (steps := cached.duties.get(situation)) is None:
-            steps = cached.duties[situation] = compose(cached, statement, situation, needs_block=cached.plan in planner.needing_blocks)
-        before, after, last = steps
-        for step in before:
-            if (work := step(cached, execution)) is not None:
-                await work
-        if execution.holds_catalog and isinstance(cached.plan, QueryPlan):  # other plans look tables up while they run
-            services.movable[execution] = cached.dependencies
-        mark_statement(is_heavy := cached.is_long or (cached.may_be_heavy and are_heavy([*map(value_of_parameter, parameters)])))
-        session.caller.reader, values = StatementReader(execution), statement_values(session)
-        execution.parameters = await _heavy_values(cached, parameters, values, attempt) if is_heavy else cached.values(parameters, values)
-        # Some plans choose casts while they run, for instance when they see the types of the client's rows.
-        formats = enter_formats(session.settings.formats)
+        if session.epoch.catalog is not catalog:
+            begin_epoch(session, statement, catalog, services)
+        cached = planner.known_plan(session, statement, parameters, catalog)
+        cached = cached or await planner.plan_in_thread(session, statement, parameters, catalog)
+        if session.epoch.catalog is not catalog:
+            begin_epoch(session, statement, catalog, services)
+        attempt: AttemptFunction = cached.attempts.get(scope) or _compose(cached, statement, scope)
+    except BaseException as error:
         try:
-            if session.next_runs and execution.is_in_block and may_run_together(statement, services):
-                result = await ExecuteMany(cached, execution, values).run()
-            else:
-                result = await cached.plan.run(execution)
-            for step in after:
-                if (work := step(execution)) is not None:
-                    await work
+            await fail_attempt(error, execution, statement, None)
         finally:
-            leave_formats(formats)
-    except BlockNeededError:
-        if attempt.nesting is not None and cached is not None:
-            planner.needing_blocks.add(cached.plan)
-            cached.duties.clear()
+            execution.release_catalog()
         raise
-    except (UnknownLayoutError, SqlError) as error:
-        await (_fail(error, execution, statement) if isinstance(error, SqlError) else _retry_unknown_layout(error, execution))
-        raise
-    finally:
-        if attempt.exits is not None:
-            attempt.exits.close()
-        if not execution.is_in_block and not (cached is not None and cached.is_plain_read):
-            if execution.has_locked or execution.txn.has_flushed:
-                await execution.txn.rollback()
-            session.end_local_settings()
-        # A schema change waits until no statement holds an older version.
-        execution.release_catalog()
-        services.movable.pop(execution, None)
-        session.caller.reader = None
-    if result.batches is not None or result.notices or attempt.notices:
-        _prepare_for_client(result, execution, catalog, scope)
-    for step in last:
-        if (work := step(execution, result)) is not None:
-            await work
-    return result
+    return await attempt(cached, execution, statement, parameters, now)
 
 
-async def _heavy_values(cached: CachedPlan, parameters: Sequence[Parameter], last: tuple[Datum, ...], attempt: Attempt) -> Sequence[Datum]:
+def _is_heavy(cached: CachedPlan, parameters: Sequence[Parameter]) -> bool:
+    return cached.is_long or are_heavy([*map(value_of_parameter, parameters)])
+
+
+async def _heavy_values(cached: CachedPlan, parameters: Sequence[Parameter], last: tuple[Datum, ...], execution: Execution) -> object:
     """Convert many or large parameters in a thread, and count the memory of their arrays.  Raises SqlErrors."""
     values = await run_in_thread(cached.values, parameters, last)
-    attempt.enter(_holding_arrays(values))
+    execution.attempt.enter(_holding_arrays(values))
     return values
 
 
@@ -115,44 +146,180 @@ def _holding_arrays(values: Sequence[Datum]) -> Iterator[None]:
     forget_hashed_arrays()
 
 
-async def _fail(error: SqlError, execution: Execution, statement: ParsedStatement) -> None:
-    """Complete an error for the client, and audit it.  Raises DeadlineExceededError if the statement must be repeated instead."""
-    if await _is_of_old_catalog(error, execution, execution.attempt.leased):
-        raise DeadlineExceededError("the catalogue's lease has run out") from error
-    finish_error(error, execution.catalog, execution.access)
-    error.notices = [notice for notice in execution.attempt.notices if execution.session.shows(notice.severity)]
-    audit = execution.services.audit
-    # A change in one commit that fails runs again with locks.
-    if audit is not None and audit.is_on and not execution.attempt.is_replay and execution.exclusion is None:
-        note_failure(audit, execution, statement, error)
-
-
-async def _retry_unknown_layout(error: UnknownLayoutError, execution: Execution) -> None:
-    """Raise the error that repeats the transaction or statement, if a newer catalogue may know a row's layout."""
-    if execution.is_in_block:
-        # Locks find the newest rows, which may belong to a later version of the table than the transaction's.
-        raise TransactionRetryError("the table of a row was changed meanwhile") from error
-    if await execution.services.catalogs.has_expired(execution.attempt.held):
-        raise DeadlineExceededError("the catalogue's lease has run out") from error
-
-
-def _prepare_for_client(result: Result, execution: Execution, catalog: Catalog, scope: Scope) -> None:
+def _prepare_for_client(result: Result, execution: Execution, is_in_block: bool) -> None:
     """Give a result the notices that the session shows, and translate the errors of rows that are still to come."""
-    if result.notices or execution.attempt.notices:
-        result.notices = tuple(
-            [notice for notice in (*result.notices, *execution.attempt.notices) if execution.session.shows(notice.severity)]
-        )
+    notices = (*result.notices, *execution.attempt.notices)
+    result.notices = tuple([notice for notice in notices if execution.session.shows(notice.severity)])
     if result.batches is not None:
-        result.batches = translate_errors(result.batches, catalog, execution.access)
-        if scope is Scope.BLOCK or scope is Scope.SNAPSHOT:
+        result.batches = translate_errors(result.batches, execution.catalog, execution.access)
+        if is_in_block:
             result.batches = waiting = execution.services.holdable(result.batches, result.columns)
             execution.session.cursors.note_result(waiting)
 
 
-async def _is_of_old_catalog(error: SqlError, execution: Execution, catalog: Catalog) -> bool:
-    """Tell whether an error such as a missing table may be due to a catalogue whose lease has expired, as on an idle node.
+def _all(_: Case) -> bool:
+    return True
 
-    If the statement has released the catalogue, the lease covered all that it read.
-    """
-    is_of_catalog = execution.holds_catalog and (error.sqlstate[:2] in CATALOG_ERROR_CLASSES or isinstance(error, MissingRoleError))
-    return is_of_catalog and await execution.services.catalogs.has_expired(catalog)
+
+_BEFORE: list[_Duty] = [
+    (_all, "execution.text, execution.tables = statement.text, cached.tables\nexecution.plan = cached.plan"),
+    (lambda case: case.is_alone, "session.now = session.statement_began = now"),
+    (lambda case: case.is_alone and case.reads_past, "session.reads_past = True"),
+    (lambda case: case.is_alone and not case.reads_past, "session.reads_past = False"),
+    (
+        lambda case: not case.is_alone,
+        """transaction, is_held = session.transaction, execution.holds_catalog
+session.now, session.reads_past = now, transaction.is_historical
+if not attempt.is_replay:
+    session.statement_began = execution.services.now()""",
+    ),
+    # An attempt that would end in BlockNeededError is not even begun.
+    (lambda case: case.needs_block, "raise {0}", BlockNeededError),
+    # A lone query that only reads has one snapshot at every level.
+    (
+        lambda case: case.is_alone and not (case.is_pure or case.reads_past or case.is_always_serializable),
+        "if session.settings.is_postgres_mode:\n    execution.txn.set_isolation(session.settings.isolation)",
+    ),
+    # The savepoint precedes all that a failure undoes.  Only a kept one can undo flushed writes, which a rerun needs.
+    (
+        lambda case: case.is_in_block and not case.has_snapshot and not case.is_plain_read,
+        "transaction.undo_mark = execution.txn.savepoint(is_kept=False)",
+    ),
+    (
+        lambda case: case.has_snapshot and not case.is_plain_read,
+        "if transaction.undo_mark is None:\n    transaction.undo_mark = transaction.statement_mark = execution.txn.savepoint()",
+    ),
+    # The checks of these reads come after the savepoint, so that they are undone with the statement.
+    (lambda case: case.is_in_block and case.is_always_serializable, "attempt.enter({0}(statement, execution))", checked_reads),
+    # Table locks precede the first read.  Nothing above waits, so no watch can have appeared since the epoch was compared.
+    (lambda case: case.changes_tables, "await {0}(cached, execution)", enter_tables),
+    (
+        lambda case: not case.changes_tables,
+        """if session.epoch.is_guarded or session.reads_past:
+    await {0}(cached, execution)
+else:
+    session.locks.of_transaction |= cached.locks""",
+        enter_tables,
+    ),
+    # Other plans look tables up while they run, so they cannot move to a later catalogue.
+    (lambda case: case.is_query, "if execution.holds_catalog:\n    execution.services.movable[execution] = cached.dependencies"),
+    (_all, "session.caller.reader = {0}(execution)\nlast = session.statement_began, now, session.caller.number", StatementReader),
+    (lambda case: not case.may_be_heavy, "{0}(False)\nexecution.parameters = cached.values(parameters, last)", mark_statement),
+    (
+        lambda case: case.may_be_heavy,
+        """{0}(is_heavy := {1}(cached, parameters))
+execution.parameters = await {2}(cached, parameters, last, execution) if is_heavy else cached.values(parameters, last)""",
+        *(mark_statement, _is_heavy, _heavy_values),
+    ),
+]
+_RUN: list[_Duty] = [
+    (lambda case: not case.may_run_together, "result = await cached.plan.run(execution)"),
+    (
+        lambda case: case.may_run_together,
+        """has_runs = session.next_runs and {0}(statement, execution.services)
+result = await ({1}(cached, execution, last).run() if has_runs else cached.plan.run(execution))""",
+        *(may_run_together, ExecuteMany),
+    ),
+    # Foreign keys and AFTER triggers see all rows of the statement, and may fail it.  So may a lost lock.
+    (lambda case: not case.is_plain_read, "await {0}(execution)", finish_statement),
+    (lambda case: case.is_plain_read, "if session.locks.claims:\n    await {0}(execution)", finish_statement),
+    # The lease of the catalogue must cover the commit, or the read timestamp.
+    (lambda case: case.is_alone and not case.is_plain_read, "if (work := {0}(execution)) is not None:\n    await work", commit_statement),
+    (lambda case: case.is_alone and case.is_plain_read and case.is_reading, "await execution.check_lease()"),
+    (lambda case: case.is_in_block, "if is_held:\n    await {0}(execution)", keep_catalog),
+    # An attempt whose commit fails leaves no entry in the audit log.  The statement that switches the log on may be its first entry.
+    (
+        _all,
+        """if (audit := execution.services.audit) is not None and audit.is_on and not attempt.is_replay:
+    {0}(audit, execution, statement, execution.tables)""",
+        note_statement,
+    ),
+]
+_ALWAYS: list[_Duty] = [
+    (lambda case: case.may_be_heavy or case.is_always_serializable, "if attempt.exits is not None:\n    attempt.exits.close()"),
+    (
+        lambda case: case.is_alone and not case.is_plain_read,
+        """if execution.has_locked or execution.txn.has_flushed:
+    await execution.txn.rollback()
+session.end_local_settings()""",
+    ),
+    # A schema change waits until no statement holds an older version.
+    (_all, "execution.release_catalog()\nsession.caller.reader = None"),
+    (lambda case: case.is_query, "execution.services.movable.pop(execution, None)"),
+]
+_FOR_CLIENT = "if result.batches is not None or result.notices or attempt.notices:\n    {0}(result, execution, {1})"
+_NOTE_USE = "(work := {0}(execution, is_held)) is not None:\n    await work"
+_LAST: list[_Duty] = [
+    (lambda case: case.is_in_block, _FOR_CLIENT, _prepare_for_client, True),
+    (lambda case: not case.is_in_block, _FOR_CLIENT, _prepare_for_client, False),
+    # This may renew the lease, which would wait for a statement that holds an old catalogue.
+    (lambda case: case.is_in_block and not (case.has_snapshot and case.is_plain_read), f"if {_NOTE_USE}", note_use),
+    # Under READ COMMITTED the commit checks no plain read.
+    (lambda case: case.has_snapshot and case.is_plain_read, f"if (attempt.nesting or not transaction.has_rows) and {_NOTE_USE}", note_use),
+    (lambda case: case.is_in_block, "if transaction.draft is not None:\n    transaction.journal.close()"),
+    # The journal gets the result as the client gets it, when nothing can fail any more.  It needs no query that comes first and has a
+    # snapshot of its own, because that cannot rely on a lock of the transaction.
+    (
+        lambda case: case.is_recorded and case.has_snapshot and not case.has_effects,
+        "if transaction.journal.has_statements:\n    {0}(execution, transaction, result)",
+        record_result,
+    ),
+    (lambda case: case.is_recorded and (case.has_effects or not case.has_snapshot), "{0}(execution, transaction, result)", record_result),
+]
+
+
+def _compose(cached: CachedPlan, statement: ParsedStatement, scope: Scope) -> AttemptFunction:
+    """Give a plan its function for a scope, and return that."""
+    plan, is_alone, is_in_block = cached.plan, scope is Scope.AUTOCOMMIT, scope in (Scope.BLOCK, Scope.SNAPSHOT)
+    case = Case(
+        is_alone=is_alone,
+        is_in_block=is_in_block,
+        has_snapshot=scope is Scope.SNAPSHOT,
+        reads_past=statement.as_of is not None,
+        is_query=isinstance(plan, QueryPlan),
+        is_plain_read=cached.is_plain_read,
+        is_pure=cached.is_plain_read and isinstance(plan, QueryPlan) and not plan.query.effects.has_volatile,
+        is_reading=plan.is_reading,
+        is_always_serializable=is_always_serializable(statement),
+        changes_tables=bool(cached.changed),
+        may_run_together=is_in_block and only_writes(statement),
+        may_be_heavy=cached.is_long or cached.may_be_heavy,
+        is_recorded=is_in_block and is_recorded(plan),
+        has_effects=not isinstance(plan, QueryPlan) or plan.has_effects,
+        needs_block=is_alone and statement.as_of is None and cached.attempts.needs_block,
+    )
+    function = cached.attempts[scope] = _function_of(case)
+    return function
+
+
+@cache
+def _function_of(case: Case) -> AttemptFunction:
+    source = Source("attempt", "cached, execution, statement, parameters, now", is_async=True)
+
+    def write(*duties: _Duty) -> None:
+        for applies, lines, *functions in duties:
+            if applies(case):
+                for line in lines.format(*[source.bind(each, "call") for each in functions]).split("\n"):
+                    source.line(line)
+
+    def is_replayed(case: Case) -> bool:
+        return case.is_in_block and not case.is_pure
+
+    source.line("session, attempt = execution.session, execution.attempt")
+    with source.block("try"):
+        write(*_BEFORE)
+        # Some plans choose casts while they run, for instance when they see the types of the client's rows.
+        write((_all, "formats = {0}() is not session.settings.formats and {1}(session.settings.formats)", current_formats, enter_formats))
+        write((is_replayed, "calls = {0}(attempt.calls)", RUNNING_CALLS.set))
+        with source.block("try"):
+            write(*_RUN)
+        with source.block("finally"):
+            write((_all, "if formats:\n    {0}(formats)", leave_formats), (is_replayed, "{0}(calls)", RUNNING_CALLS.reset))
+    with source.block("except Exception as error"):
+        write((_all, "await {0}(error, execution, statement, cached)\nraise", fail_attempt))
+    with source.block("finally"):
+        write(*_ALWAYS)
+    write(*_LAST)
+    source.line("return result")
+    function: AttemptFunction = source.function()
+    return function

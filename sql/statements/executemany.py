@@ -25,7 +25,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Result
-from dsdb.sql.statements.plan_cache import CachedPlan, converted
+from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.storage.datum import Datum
 
 SECONDS_MAX = 0.25
@@ -75,12 +75,12 @@ class ExecuteMany:
             return []
         part = [] if self._runs else [self._first]
         given = self._execution.session.next_runs[max(self._runs - 1, 0) : self._runs - 1 + PART_RUNS_MAX]
-        last, conversions = self._statement_values, self._cached.converts
-        if not conversions:
+        last, convert = (*self._cached.literals, *self._statement_values), self._cached.converts
+        if convert is None:
             return part + [values + last for values in given]
         with suppress(SqlError):
             for values in given:
-                part.append((*converted(values, conversions), *last))
+                part.append((*convert(values), *last))
         return part
 
     def _must_end(self) -> bool:

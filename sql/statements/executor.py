@@ -21,16 +21,10 @@ import math
 import re
 from collections.abc import AsyncIterator, Collection, Sequence
 
+import msgspec
 import trio
 
-from dsdb.sql.bind.context.effects import (
-    ROW_STATEMENTS,
-    check_read_only,
-    is_always_serializable,
-    may_run_in_one_commit,
-    needs_implicit_block,
-    writes_rows,
-)
+from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_block, writes_rows
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.nested import assignment_to
 from dsdb.sql.cursors.lazy_rows import FetchedRows
@@ -63,13 +57,13 @@ from dsdb.sql.session.context.execution import BlockNeededError, Execution, Stat
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.cursors import Cursor
+from dsdb.sql.session.state.journal import SessionMark
 from dsdb.sql.session.state.open_transaction import TransactionJob
 from dsdb.sql.session.state.result import Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.attempt import run_attempt
+from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.describe import find_types
 from dsdb.sql.statements.discard import drop_temporary
-from dsdb.sql.statements.duties import Scope
 from dsdb.sql.statements.executemany import may_run_together
 from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
@@ -94,6 +88,41 @@ _SHOWS = re.compile(r"\s*show\b", re.IGNORECASE)
 """These statements have no effect, and must run to have their columns."""
 _FULL_DISK_ERRORS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 """Errors that a full disk may cause."""
+_REPEATED = (BlockNeededError, TransactionRetryError, DeadlineExceededError, FencedTableError)
+_AUTOCOMMIT = Scope.AUTOCOMMIT
+
+
+class _Retries(msgspec.Struct):
+    """What the attempts at a statement outside a block share."""
+
+    before: SessionMark
+    calls: CallRecord = msgspec.field(default_factory=CallRecord)
+    count: int = 0
+    start_ts: Timestamp | None = None
+    """That of the first attempt, and so its place in the queues for locks."""
+    spent_s: float = 0.0
+    """Time that they have waited for other transactions in vain."""
+    has_conflicted: bool = False
+
+    async def prepare(self, error: Exception, failed: Execution) -> bool:
+        """Wait until another attempt has a chance, and undo the failed one.  Return whether the next needs a block.  Raises SqlErrors."""
+        session, services, needs_block = failed.session, failed.services, isinstance(error, BlockNeededError | StatementRetryError)
+        if needs_block:
+            session.next_runs = ()
+            session.retry_start_ts = failed.txn.start_ts if isinstance(error, StatementRetryError) else session.retry_start_ts
+        elif isinstance(error, FencedTableError):
+            await services.catalogs.wait_unfenced(error.table_id)
+        elif isinstance(error, DeadlineExceededError):
+            await _renew_lease(services, failed.txn)
+        else:
+            self.spent_s += services.clock() - failed.attempt.began if isinstance(error, TransactionLateError) else 0.0
+            self.has_conflicted = True
+            await trio.sleep(min(_PAUSE_SECONDS * 2**self.count, _PAUSE_SECONDS_MAX))
+        self.count += not isinstance(error, FencedTableError)
+        self.start_ts = failed.txn.start_ts
+        session.undo_attempt(self.before)
+        self.calls.restart_transaction()
+        return needs_block
 
 
 class StatementExecutor:
@@ -141,7 +170,7 @@ class StatementExecutor:
             elif not is_of_rows or begin or session.next_runs or session.read_only or session.temporary.empties_at_commit:
                 result = await self._run(session, statement, parameters, begin)
             else:
-                result = await self._attempts(session, statement, parameters, is_weak=True)
+                result = await self._attempts(session, statement, parameters)
             return result
         except _FULL_DISK_ERRORS as error:
             self._name_full_disks(error)
@@ -161,13 +190,14 @@ class StatementExecutor:
             slots.running -= is_counted
             if slots.line:
                 slots.admit_next()
-            if is_counted and (session.transaction is None or (transaction is not None and transaction is not session.transaction)):
-                count_transaction(session, self._services, is_committed=result is not None and result.tag != "ROLLBACK")
+            locks = session.locks
+            if session.transaction is None or (transaction is not session.transaction and transaction is not None):
+                if is_counted:
+                    count_transaction(session, self._services, result is not None and result.tag != "ROLLBACK")
+                if locks.of_transaction and session.transaction is None:
+                    locks.keep_first(0)
             if session.open_ids:
                 self._services.end_ids(session)
-            locks = session.locks
-            if locks.of_transaction and session.transaction is None:
-                locks.keep_first(0)
             if locks.is_unsettled:
                 await locks.settle()
 
@@ -204,56 +234,33 @@ class StatementExecutor:
             session.commits_runs_together = False
         if session.read_only:
             check_read_only(statement, session)
-        return await self._attempts(session, statement, parameters, is_weak=not is_always_serializable(statement))
+        return await self._attempts(session, statement, parameters)
 
-    async def _attempts(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], *, is_weak: bool
-    ) -> Result:
-        """Run a statement in transactions of its own until one succeeds.  is_weak: the session's isolation level applies."""
+    async def _attempts(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
+        """Run a statement in transactions of its own until one succeeds."""
+        services, retries = self._services, _Retries((session.settings, session.sequence_values.copy(), session.last_sequence))
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
-        start_ts: Timestamp | None = None
-        calls, before = CallRecord(), (settings := session.settings, session.sequence_values.copy(), session.last_sequence)
-        services, attempt, spent_s, needs_block, has_conflicted = self._services, 0, 0.0, False, False
-        while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
-            began = services.clock()
-            # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
-            txn = services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
-            if is_weak and settings.is_postgres_mode and past is None:
-                txn.set_isolation(settings.isolation)
+        while True:
+            began, session.transaction_id = services.clock(), None
+            txn = session.statement_txn = services.begin(read_ts=past, start_ts=retries.start_ts, spent_s=retries.spent_s)
+            catalog = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
+            if session.temporary.number:
+                catalog = session.temporary.shown_in(catalog)
+            execution = Execution(services, session, Attempt(catalog, catalog, retries.calls, retries.has_conflicted, began), catalog, txn)
             try:
-                catalog = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
-                catalog = session.temporary.shown_in(catalog) if session.temporary.number else catalog
-                session.statement_txn, session.transaction_id = txn, None
-                execution = Execution(services, session, Attempt(catalog, catalog, calls, has_conflicted, began), catalog, txn)
-                try:
-                    return await run_attempt(self._planner, execution, statement, parameters, services.now(), Scope.AUTOCOMMIT)
-                except BaseException as error:
-                    session.restore_settings(settings)
-                    session.added_rows.take()
-                    is_repeated = isinstance(error, TransactionRetryError | DeadlineExceededError)
-                    if isinstance(error, PortError | CorruptionError) and not is_repeated:
+                return await run_attempt(self._planner, execution, statement, parameters, services.now(), _AUTOCOMMIT)
+            except BaseException as error:
+                session.restore_settings(retries.before[0])
+                session.added_rows.take()
+                if not isinstance(error, _REPEATED):
+                    if isinstance(error, PortError | CorruptionError):
                         raise to_sql_error(error, catalog, execution.access) from error
                     raise
-            except BlockNeededError:
-                needs_block, session.next_runs = True, ()
-            except StatementRetryError:
-                needs_block, session.next_runs, session.retry_start_ts = True, (), txn.start_ts
-            except (TransactionRetryError, DeadlineExceededError, FencedTableError) as error:
-                spent_s += services.clock() - began if isinstance(error, TransactionLateError) else 0.0
-                if isinstance(error, FencedTableError):
-                    await self._services.catalogs.wait_unfenced(error.table_id)
-                elif isinstance(error, DeadlineExceededError):
-                    await _renew_lease(services, txn)
-                else:
-                    has_conflicted = True
-                    await trio.sleep(min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX))
-                attempt += not isinstance(error, FencedTableError)
-            session.undo_attempt(before)
-            calls.restart_transaction()
+                needs_block = await retries.prepare(error, execution)
             if needs_block:
-                return await self._transactions.run_alone(session, statement, parameters, calls=calls)
-            start_ts = txn.start_ts
-        raise _given_up(statement, attempt, spent_s)
+                return await self._transactions.run_alone(session, statement, parameters, calls=retries.calls)
+            if retries.count >= ATTEMPTS_MAX or retries.spent_s >= RETRY_SECONDS_MAX:
+                raise _given_up(statement, retries.count, retries.spent_s)
 
     def _may_commit_together(self, session: SessionState, statement: ParsedStatement) -> bool:
         """Tell whether the next runs of a statement may share its transaction.  Not under a time limit, which is meant for one run."""

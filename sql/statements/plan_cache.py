@@ -6,7 +6,7 @@ Invariants:
 
 from collections.abc import Callable, Iterable, Sequence, Set
 from contextlib import closing
-from typing import Any, NamedTuple, cast
+from typing import Any, TypeAlias, cast
 
 import msgspec
 
@@ -21,21 +21,28 @@ from dsdb.sql.session.state.result import Parameter, value_of_parameter
 from dsdb.sql.types.builtin.integers import SAFE_DIGITS
 from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
 from dsdb.sql.types.bulk_parsing import parse_long_array
-from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
+from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.times.clock import ClockWordError, read_by_clock
 from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.datum import Datum
+from dsdb.storage.python_source import Source
+
+Converter: TypeAlias = Callable[[Iterable[Datum]], Sequence[Datum]]
+"""Converts the values of a run's parameters.  Raises SqlErrors, ClockWordError."""
+_CASES = (
+    (2, "True", "{0}"),
+    (3, "type({0}) is str and len({0}) <= {3} and {0}.isdigit() and {0}.isascii()", "int({0})"),
+    (4, "type({0}) is str and '\\0' not in {0}", "{0}"),
+)
+"""Parameters with a declared type, short integers and plain texts need no parser."""
 
 
-class Conversion(NamedTuple):
-    """How the text of a parameter without a type becomes a value.  Most are short integers or plain texts, which need no parser."""
+class AttemptFunctions(dict[int, Any]):
+    """The functions that run a plan, by scope (`attempt`)."""
 
-    at: int
-    convert: Callable[[Any], Datum]
-    digits: int
-    """Of the longest integer that surely fits the type; 0 if that is no integer type."""
-    is_text: bool
+    needs_block = False
+    """Whether the routines of the plan have needed a transaction block.  Its next runs then begin with one."""
 
 
 class CachedPlan(SharedPlan, frozen=True, kw_only=True):
@@ -54,45 +61,40 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     """Of a schema change: those of these locks that are on the tables which it changes."""
     zone: TimeZone
     """The session's, for a parameter such as 'today'."""
-    converts: Sequence[Conversion]
+    converts: Converter | None
     size: int
     is_long: bool
     may_be_heavy: bool
     """Whether its parameters may be many or large."""
     is_plain_read: bool
     """Whether it is a query that writes nothing, locks no rows, and calls no function with effects or of a user."""
-    duties: dict[object, Any] = msgspec.field(default_factory=dict)
-    """Its steps in each situation in which it has run (`duties`).  Its copies for other literals and versions share them."""
+    attempts: AttemptFunctions = msgspec.field(default_factory=AttemptFunctions)
+    """Its copies for other literals and versions share them."""
 
     def values(self, parameters: Sequence[Parameter], last: tuple[Datum, ...]) -> tuple[Datum, ...]:
         """Return the plan's parameter values: the converted parameters, the literals, the statement values (`binder.STATEMENT_VALUES`)."""
         given = map(value_of_parameter, parameters)
         try:
-            return (*(converted(given, self.converts) if self.converts else given), *self.literals, *last)
+            return (*(given if self.converts is None else self.converts(given)), *self.literals, *last)
         except ClockWordError:
             return read_by_clock(cast(int, last[-2]), self.zone, self.values, parameters, last)
 
 
-def parameter_conversions(declared: Sequence[SqlType], binder: StatementBinder) -> list[Conversion]:
-    """Return a conversion for each parameter without a declared type: its text is parsed as the type that the context decided."""
-    found = []
-    for at, (given, decided) in enumerate(zip(declared, binder.parameter_types.types(len(declared)))):
-        if given.name is TypeName.UNKNOWN:
-            type_ = TEXT if decided.name is TypeName.UNKNOWN else decided
-            is_text = type_ in PLAIN_TEXTS
-            found.append(Conversion(at, _text_parser(type_, binder.session.settings.formats), SAFE_DIGITS.get(type_, 0), is_text))
-    return found
-
-
-def converted(values: Iterable[Datum], conversions: Sequence[Conversion]) -> list[Datum]:
-    """Convert the values of parameters.  Raises SqlErrors, ClockWordError."""
-    found: list[Any] = list(values)
-    for at, convert, digits, is_text in conversions:
-        if type(value := found[at]) is str and len(value) <= digits and value.isdigit() and value.isascii():
-            found[at] = int(value)
-        elif value is not None and not (is_text and type(value) is str and "\0" not in value):
-            found[at] = convert(value)
-    return found
+def parameter_converter(declared: Sequence[SqlType], binder: StatementBinder) -> Converter | None:
+    """Compile the function that parses the parameters without a declared type, as the context has decided; None if there are none."""
+    if not any(given.is_unknown for given in declared):
+        return None
+    source, formats = Source("convert_parameters", "values"), binder.session.settings.formats
+    types = [TEXT if decided.is_unknown else decided for decided in binder.parameter_types.types(len(declared))]
+    forms = [
+        (_text_parser(type_, formats), False, SAFE_DIGITS.get(type_, 0), type_ in PLAIN_TEXTS)
+        if given.is_unknown
+        else (None, True, 0, False)
+        for given, type_ in zip(declared, types)
+    ]
+    source.line(f"return {source.each('values', forms, _CASES, 'None if {0} is None else {1}({0})')}")
+    converter: Converter = source.function()
+    return converter
 
 
 def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:

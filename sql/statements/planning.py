@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from copy import copy
 from functools import partial
 from typing import assert_never
-from weakref import WeakSet
 
 import msgspec
 
@@ -88,7 +87,7 @@ from dsdb.sql.statements.describe import describe_statement
 from dsdb.sql.statements.discard import DiscardPlan
 from dsdb.sql.statements.explain import ExplainPlan
 from dsdb.sql.statements.nested.computed import compile_call
-from dsdb.sql.statements.plan_cache import CachedPlan, parameter_conversions
+from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converter
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
 from dsdb.sql.statements.scripts import parse_script
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
@@ -122,8 +121,6 @@ class StatementPlanner:
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
         self._descriptions = SizedCache[_Description](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
         """Of queries and writes.  Some drivers ask for it before each run."""
-        self.needing_blocks: WeakSet[Plan] = WeakSet()
-        """Plans whose functions have needed a transaction block.  Their next runs begin with one."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
@@ -244,7 +241,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         plan = _plan_statement(bound, binder, session)
     if statement.literals is not None and not isinstance(plan, QueryPlan):
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
-    conversions = parameter_conversions(types, binder)
+    converter = parameter_converter(types, binder)
     modes = table_modes(bound, recording.named_tables, names_of(catalog, session))
     plan = with_partition_changes(plan, bound, [table for table, mode in modes if mode > LockMode.ROW_EXCLUSIVE], binder)
     # Schema changes are not cached, and look up most of their names only when they run.
@@ -261,7 +258,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         locks=locks,
         changed=() if catalog_change(statement) is None else [lock for lock in locks if lock.mode > LockMode.ROW_EXCLUSIVE],
         zone=session.settings.formats.zone,
-        converts=conversions,
+        converts=converter,
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
         may_be_heavy=len(types) > VALUES_MAX or not all(type_.kind in _SMALL_KINDS for type_ in types),

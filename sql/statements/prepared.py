@@ -35,7 +35,7 @@ from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.plan_cache import converted, parameter_conversions
+from dsdb.sql.statements.plan_cache import parameter_converter
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.times.clock import read_by_clock
@@ -168,8 +168,8 @@ async def _arguments(
     began = services.now()
     now = began if transaction is None else transaction.now
     given = [parameter.value for parameter in parameters]
-    values = read_by_clock(now, session.settings.formats.zone, converted, given, parameter_conversions(types, binder))
-    values += (began, now, session.caller.number)
+    convert = parameter_converter(types, binder) or tuple
+    values = (*read_by_clock(now, session.settings.formats.zone, convert, given), began, now, session.caller.number)
     # Arguments such as 't'::regclass read the catalogue.
     reader, session.caller.reader = (
         session.caller.reader,

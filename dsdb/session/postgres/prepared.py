@@ -16,12 +16,12 @@ from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
-from dsdb.sql.ir.scalars import Parameter
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import VALUES_MAX
 from dsdb.sql.session.settings.values import Settings
+from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.prepared import PREPARED_MAX
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType

@@ -149,6 +149,8 @@ async def _table_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
 async def _transaction_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
     transaction = view.execution.session.transaction
     known = {} if transaction is None else transaction.counts
+    if transaction is not None:
+        transaction.scans.move_to(known)
     return [_uses(view, table, known.get(table.table_id) or _sum(table, ())) for table in _tables(view, wanted)]
 
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.published_cuts import note_write
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.counters import PRIMARY, DatabaseCounts, IndexCounts, TableCounts
+from dsdb.sql.ports.counters import PRIMARY, DatabaseCounts, TableCounts
 from dsdb.sql.ports.transactions import DeadlockError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
@@ -37,26 +37,23 @@ class ScanCounter:
     is_covering: they fetch no rows from the table.
     """
 
-    __slots__ = ("_index_ids", "_is_covering", "_table")
+    __slots__ = ("_path",)
 
     def __init__(self, table: TableDescriptor, indexes: Sequence[IndexDescriptor], *, is_covering: bool = False) -> None:
-        self._table, self._is_covering = table, is_covering
         # Users do not know the primary index of a table without a primary key.
         shown = [index.index_id for index in indexes if index.index_id != table.rows_id or not table.has_hidden_key(table.primary)]
-        self._index_ids = [PRIMARY if index_id == table.rows_id else index_id for index_id in dict.fromkeys(shown)]
+        index_ids = tuple([PRIMARY if index_id == table.rows_id else index_id for index_id in dict.fromkeys(shown)])
+        self._path = table.table_id, table.database_id, index_ids, is_covering
 
     def note(self, execution: Execution, scans: int, rows: int) -> None:
         """Count scans that begin, and rows or entries that were read."""
-        for counts in _counts_of(self._table, execution):
-            if not self._index_ids:
-                counts.scans += scans
-                counts.scanned_rows += rows
-            for index_id in self._index_ids:
-                index = counts.indexes.get(index_id) or counts.indexes.setdefault(index_id, IndexCounts())
-                index.scans += scans
-                index.entries += rows
-                if not self._is_covering and index_id == self._index_ids[0]:
-                    index.rows += rows
+        counts = execution.services.cluster.counters.scans[self._path]
+        counts.scans += scans
+        counts.entries += rows
+        if (transaction := execution.session.transaction) is not None:
+            counts = transaction.scans[self._path]
+            counts.scans += scans
+            counts.entries += rows
 
 
 def count_changes(
@@ -121,12 +118,14 @@ def database_counts(session: SessionState, services: Services) -> DatabaseCounts
     return counters.of_database(database.database_id)
 
 
-def count_transaction(session: SessionState, services: Services, *, is_committed: bool) -> None:
+def count_transaction(session: SessionState, services: Services, is_committed: bool) -> None:
     """Count the end of a client's transaction, or of its statement outside one."""
     session.ended_transactions += 1
     if (counts := session.epoch.counts or database_counts(session, services)) is not None:
-        counts.commits += is_committed
-        counts.rollbacks += not is_committed
+        if is_committed:
+            counts.commits += 1
+        else:
+            counts.rollbacks += 1
 
 
 def count_error(session: SessionState, services: Services, error: SqlError) -> None:

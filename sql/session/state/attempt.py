@@ -18,7 +18,6 @@ import trio
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError, Reader
 from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.state.journal import JournalStatement
@@ -143,8 +142,7 @@ class Attempt(Pace, eq=False):
     is_replay: bool = False
     """Whether the client has had the result of this statement from an earlier attempt."""
     step: JournalStatement | None = None
-    """Its entry for the transaction's journal; None outside a block, and in a replay."""
-    statement: ParsedStatement | None = None
+    """Its entry for the transaction's journal; None outside a block."""
     exits: ExitStack | None = None
     """The contexts that it has entered, if any, and leaves at its end."""
     notices: list[Notice] = []

@@ -11,8 +11,8 @@ Invariants:
 Not here: which statements are recorded, and running them again (`replay`).
 """
 
-from collections.abc import Mapping, Sequence
-from itertools import chain
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain, islice
 from operator import length_hint
 from typing import Any, TypeAlias
 
@@ -38,6 +38,7 @@ VALUE_BYTES = 64
 CHAR_BYTES = 16
 """Estimated memory of a step, of a value, and of a character of a statement, whose tree is mostly that of the cache."""
 
+_VALUES_MAX = JOURNAL_BYTES_MAX // VALUE_BYTES
 _NESTED = frozenset({tuple, list})
 
 SessionMark: TypeAlias = tuple[Settings, Mapping[int, int], int | None]
@@ -57,13 +58,13 @@ class Outcome(msgspec.Struct, eq=False):
     columns: tuple[ResultColumn, ...] = ()
     row_count: int | None = None
     """The number in its command tag, if that was known before the rows were read."""
+    notices: Sequence[Notice] = ()
     rows: Sequence[Row] = ()
     batches: Sequence[pa.RecordBatch] = ()
     """The rows of a streamed result or a cursor, as far as they were read from the query."""
     is_whole: bool = True
     """Whether the end of the rows was read."""
     failure: Failure | None = None
-    notices: Sequence[Notice] = ()
 
 
 class JournalStatement(msgspec.Struct, eq=False):
@@ -107,20 +108,21 @@ class Journal(msgspec.Struct, eq=False):
 
     def add(self, step: JournalStatement) -> None:
         """Record a statement."""
-        outcome, results = step.outcome, step.calls.results
-        if results > RESULTS_MAX:
-            self.close()
-        size = STEP_BYTES + CHAR_BYTES * len(step.statement.text) + VALUE_BYTES * (results + len(step.before[1]))
-        for notice in outcome.notices:
-            size += STEP_BYTES + len(notice.message)
-        rows: list[Any] = [tuple(map(value_of_parameter, step.parameters)), *step.next_runs, *outcome.rows]
+        outcome, size = step.outcome, STEP_BYTES + CHAR_BYTES * len(step.statement.text)
+        if step.calls.results or step.before[1] or outcome.notices:
+            if step.calls.results > RESULTS_MAX:
+                self.close()
+            size += VALUE_BYTES * (step.calls.results + len(step.before[1]))
+            size += sum([STEP_BYTES + len(notice.message) for notice in outcome.notices])
         # Arrays and composite values count as further rows.
-        while rows and size <= JOURNAL_BYTES_MAX:
-            size += VALUE_BYTES * (len(rows) + sum(map(len, rows)))
-            values = [*chain.from_iterable(rows)] if size <= JOURNAL_BYTES_MAX else []
-            size += sum(map(length_hint, values))
-            rows = [] if _NESTED.isdisjoint(map(type, values)) else [value for value in values if type(value) in _NESTED]
-        if self.take(size):
+        values: Iterable[Any] = chain(map(value_of_parameter, step.parameters), *step.next_runs, *outcome.rows)
+        while True:
+            values = [*islice(values, _VALUES_MAX)]
+            size += VALUE_BYTES * len(values) + sum(map(length_hint, values))
+            if _NESTED.isdisjoint(map(type, values)) or size > JOURNAL_BYTES_MAX:
+                break
+            values = chain.from_iterable([value for value in values if type(value) in _NESTED])
+        if self.take(size + VALUE_BYTES * len(outcome.rows)):
             self.steps.append(step)
             self.has_statements = True
 

@@ -27,7 +27,7 @@ from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.ports.cluster import ImportEnd, ImportJob
-from dsdb.sql.ports.counters import TableCounts
+from dsdb.sql.ports.counters import RecentScans, TableCounts
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import Isolation, Transaction
 from dsdb.sql.sequences.own_sequences import OwnSequences
@@ -130,6 +130,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """Those of the triggers that its COMMIT has fired."""
     counts: dict[int, TableCounts] = {}
     """Its reads and writes, by table id."""
+    scans: RecentScans = msgspec.field(default_factory=RecentScans)
     constraint_modes: Mapping[str, bool] = {}
     """Whether SET CONSTRAINTS has deferred constraints, by name, and by "" for all others."""
     deferred: DeferredQueue = msgspec.field(default_factory=DeferredQueue)

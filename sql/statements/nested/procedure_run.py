@@ -25,8 +25,7 @@ from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.attempt import run_attempt
-from dsdb.sql.statements.duties import Scope
+from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
 from dsdb.sql.statements.transactions.block_catalog import newest_catalog, note_use

@@ -12,7 +12,7 @@ Invariants:
 - A transaction moves to a later catalogue only if the tables that it has written or locked allow it (`check_used`).
 - A transaction that has lost a row lock gets a conflict, and not the violation that the row's next holder has caused.
 
-Not here: the duties of a run (`duties`), and what follows a failed attempt (`replay`).
+Not here: the duties of a run (`attempt`), and what follows a failed attempt (`replay`).
 """
 
 from collections.abc import Sequence
@@ -36,8 +36,7 @@ from dsdb.sql.session.state.journal import JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.attempt import run_attempt
-from dsdb.sql.statements.duties import Scope
+from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_catalog import check_catalog_after_locks, follow_moves, newest_catalog
 
@@ -45,6 +44,9 @@ RUNS_MAX = 100
 """Runs of one statement under READ COMMITTED; then the client gets 40001."""
 _MISSING_OBJECT_SQLSTATES = frozenset({"42P01", "42703", "42704", "42883", "3F000"})
 """SQLSTATEs for a table, column, type or other object, function, or schema that does not exist."""
+_READ_COMMITTED, _REPEATABLE_READ = Isolation.READ_COMMITTED, Isolation.REPEATABLE_READ
+_SCOPES = Scope.BLOCK, Scope.SNAPSHOT
+_OF_CURSORS = frozenset({FetchStatement, CloseStatement})
 _CONSTRAINT_CLASS = "23"
 """The class of SQLSTATEs for violated constraints."""
 _OLD_CATALOG_HINT = (
@@ -67,60 +69,47 @@ class BlockAttempts:
         catalog: Catalog,
         statement: ParsedStatement,
         parameters: Sequence[Parameter],
-        step: JournalStatement | None,
+        step: JournalStatement,
     ) -> Result:
         """Run a statement in the transaction.  For the first one, the caller holds the catalogue, and this releases it.
 
-        step: its entry for the journal; None in a replay.
+        step: has the state of the session before it.
         """
-        txn, catalogs, is_first, runs = transaction.txn, self._services.catalogs, transaction.catalog is None, 0
-        if is_first:
-            session.locks.is_newer_than_reads &= txn.read_ts is not None
-        elif session.locks.is_newer_than_reads and may_use_rows(statement):
-            catalog = await self._read_after_locks(session, transaction)
-        if (isolation := txn.isolation) is Isolation.REPEATABLE_READ and not is_first:
-            txn.begin_statement()
+        txn, runs, is_held = transaction.txn, 0, transaction.catalog is None
+        if session.locks.is_newer_than_reads:
+            if is_held:
+                session.locks.is_newer_than_reads = txn.read_ts is not None
+            elif may_use_rows(statement):
+                catalog = await self._read_after_locks(session, transaction)
         # FETCH reads on at the snapshot of its cursor.
-        has_snapshot = isolation is Isolation.READ_COMMITTED and not isinstance(statement.tree, (FetchStatement, CloseStatement))
-        before, cursors = (session.settings, session.sequence_values.copy(), session.last_sequence), session.cursors.opened
+        has_snapshot = txn.isolation is _READ_COMMITTED and type(statement.tree) not in _OF_CURSORS
+        if txn.isolation is _REPEATABLE_READ and not is_held:
+            txn.begin_statement()
         result: Result | None = None
         try:
-            while result is None:
-                if has_snapshot and (runs or not is_first):
-                    catalog = catalogs.acquire_nowait() or await catalogs.acquire()
-                    catalog = session.temporary.shown_in(catalog) if session.temporary.number else catalog
-                runs += 1
+            while True:
                 try:
                     if has_snapshot:
-                        if transaction.catalog is not None and transaction.edition != catalog.edition:
-                            _move_to(catalog, transaction, transaction.catalog, catalogs)
+                        if runs or not is_held:
+                            catalog, is_held = self._services.catalogs.acquire_nowait() or await self._services.catalogs.acquire(), True
+                            catalog = session.temporary.shown_in(catalog) if session.temporary.number else catalog
+                        if transaction.edition != catalog.edition and transaction.catalog is not None:
+                            _move_to(catalog, transaction, transaction.catalog, self._services.catalogs)
                         txn.begin_statement()
                     if transaction.calls.results:
                         transaction.calls.restart(ADVISORY_FUNCTIONS)
-                    execution = self.new_execution(session, transaction, catalog, is_held=is_first or has_snapshot, step=step)
+                    execution = self.new_execution(session, transaction, catalog, is_held, step)
                     try:
-                        scope = Scope.SNAPSHOT if has_snapshot else Scope.BLOCK
-                        result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, scope)
+                        scope = _SCOPES[has_snapshot]
+                        return (result := await run_attempt(self._planner, execution, statement, parameters, transaction.now, scope))
                     except (SqlError, KeyExistsError) as error:
                         await self._check_failure(error, transaction, execution)
                         raise
                 except (StatementRetryError, DeadlineExceededError, FencedTableError) as error:
-                    if (
-                        not has_snapshot
-                        or runs == RUNS_MAX
-                        or session.inputs.is_spent
-                        or transaction.statement_mark != transaction.undo_mark
-                    ):
+                    is_repeatable = has_snapshot and not session.inputs.is_spent and transaction.statement_mark == transaction.undo_mark
+                    if not is_repeatable or (runs := runs + 1) == RUNS_MAX:
                         raise
-                    if transaction.undo_mark is not None:
-                        txn.rollback_to(transaction.undo_mark)
-                    session.undo_attempt(before)
-                    await session.cursors.close_after(cursors)
-                    if isinstance(error, FencedTableError):
-                        await catalogs.wait_unfenced(error.table_id)
-                    elif isinstance(error, DeadlineExceededError):
-                        await catalogs.renew_after(catalog)
-            return result
+                    await self._undo_run(error, session, transaction, catalog, step)
         finally:
             if (mark := transaction.undo_mark) is not None:
                 transaction.undo_mark = transaction.statement_mark = None
@@ -128,6 +117,19 @@ class BlockAttempts:
                     txn.release(mark)
                 if result is None:
                     txn.rollback_to(mark)
+
+    async def _undo_run(
+        self, error: Exception, session: SessionState, transaction: OpenTransaction, catalog: Catalog, step: JournalStatement
+    ) -> None:
+        """Undo a run of a statement, except for its locks, and wait until the next one has a chance."""
+        if transaction.undo_mark is not None:
+            transaction.txn.rollback_to(transaction.undo_mark)
+        session.undo_attempt(step.before)
+        await session.cursors.close_after(step.cursors)
+        if isinstance(error, FencedTableError):
+            await self._services.catalogs.wait_unfenced(error.table_id)
+        elif isinstance(error, DeadlineExceededError):
+            await self._services.catalogs.renew_after(catalog)
 
     async def _check_failure(self, error: SqlError | KeyExistsError, transaction: OpenTransaction, execution: Execution) -> None:
         """Raise a conflict if another transaction may have caused the error of a run."""
@@ -142,15 +144,15 @@ class BlockAttempts:
             await transaction.txn.check_locks(transaction.statement_mark)
 
     def new_execution(
-        self, session: SessionState, transaction: OpenTransaction, catalog: Catalog, *, is_held: bool, step: JournalStatement | None = None
+        self, session: SessionState, transaction: OpenTransaction, catalog: Catalog, is_held: bool, step: JournalStatement | None = None
     ) -> Execution:
         """Return the execution of the transaction's next run.  Raises SqlErrors if its job must not run.
 
         is_held: the catalogue is the present one, without the transaction's draft, and the execution releases it.
         """
         draft, calls = transaction.draft, transaction.calls
-        attempt = Attempt(catalog, catalog, calls, may_wait=transaction.may_wait, own_sequences=transaction.own_sequences, step=step)
-        attempt.is_replay, shown = calls.is_replay, catalog if draft is None else draft.catalog
+        attempt = Attempt(catalog, catalog, calls, False, 0.0, transaction.may_wait, transaction.own_sequences, calls.is_replay, step)
+        shown = catalog if draft is None else draft.catalog
         execution = Execution(self._services, session, attempt, shown, transaction.txn, True, transaction.is_alone, is_held, draft)
         # With a draft, this is the check of deferred constraints after the job's statement.
         if transaction.job is not None and draft is None:

@@ -19,7 +19,6 @@ from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.context.port_failures import to_sql_error
 from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.open_transaction import OpenTransaction
-from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.timestamp import from_milliseconds
 
@@ -84,7 +83,7 @@ def follow_moves(transaction: OpenTransaction, execution: Execution) -> None:
         transaction.use_catalog(catalog)
 
 
-def note_use(execution: Execution, result: Result | None = None, *, is_held: bool) -> Awaitable[None] | None:
+def note_use(execution: Execution, is_held: bool) -> Awaitable[None] | None:
     """Add to a transaction what a statement and its nested ones have used.  Raises SerializationError.
 
     is_held: the statement has begun with the present catalogue.
@@ -99,9 +98,9 @@ def note_use(execution: Execution, result: Result | None = None, *, is_held: boo
             transaction.used |= shared_tables(execution.used_tables, execution.catalog)
     elif not is_query or nesting is not None:
         # The commit checks no plain read.
-        locked = execution.session.locks.locked_tables() | attempt.written
-        if not locked <= transaction.used:
-            transaction.used |= shared_tables(locked, execution.catalog)
+        locked = execution.session.locks.locked_tables()
+        if not (locked <= transaction.used and attempt.written <= transaction.used):
+            transaction.used |= shared_tables(locked | attempt.written, execution.catalog)
     if nesting is not None:
         transaction.has_written |= nesting.is_writing
         has_newer_reads |= nesting.has_left_catalog and (execution.has_locked or nesting.has_newer_reads)

@@ -183,7 +183,9 @@ class Replayer:
         while True:
             session.next_runs, cursors = left, session.cursors.opened
             catalog = transaction.catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
-            result = await self._attempt(session, transaction, catalog, step.statement, parameters, None)
+            before = session.settings, session.sequence_values.copy(), session.last_sequence
+            run = replace(step, before=before, calls=transaction.calls, cursors=cursors)
+            result = await self._attempt(session, transaction, catalog, step.statement, parameters, run)
             if not step.next_runs:
                 return result if session.cursors.opened == cursors else shown_result(session, result)
             notices += result.notices

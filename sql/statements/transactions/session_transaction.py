@@ -36,7 +36,7 @@ from dsdb.sql.errors import (
     SqlError,
     UnknownOutcomeError,
 )
-from dsdb.sql.functions.call_record import RUNNING_CALLS, CallRecord
+from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
@@ -73,6 +73,7 @@ ALONE_ATTEMPTS_MAX = 20
 """Transactions of a statement that needs a block of its own; then the client gets 40001."""
 
 _CHECK_CONSTRAINTS = ParsedStatement(text="COMMIT", tree=SetConstraints(names=(), is_deferred=False, is_commit=True))
+_FAILED = TransactionStatus.FAILED
 _IN_PROGRESS = Notice("there is already a transaction in progress", ActiveTransactionError.sqlstate, "WARNING")
 _NOT_IN_PROGRESS = Notice("there is no transaction in progress", NoActiveTransactionError.sqlstate, "WARNING")
 _NOT_IN_BLOCK = Notice("SET TRANSACTION can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
@@ -189,7 +190,7 @@ class SessionTransactions:
         """Run a statement in the open transaction, which is replayed after a conflict.  Raises SqlErrors."""
         transaction, catalogs, cursors = session.transaction, self._services.catalogs, session.cursors
         assert transaction is not None
-        if transaction.status is TransactionStatus.FAILED:
+        if transaction.status is _FAILED:
             raise failed_transaction()
         if statement.as_of is not None:
             raise FeatureNotSupportedError(
@@ -218,7 +219,6 @@ class SessionTransactions:
             catalog = catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
             before = session.settings, session.sequence_values.copy(), session.last_sequence
             step = JournalStatement(statement, parameters, before, transaction.constraint_modes, calls, session.query_text, cursors.opened)
-            RUNNING_CALLS.set(calls)
             try:
                 result = await self._block_attempts.attempt(session, transaction, catalog, statement, parameters, step)
                 break
@@ -243,12 +243,11 @@ class SessionTransactions:
                 record_failure(session, transaction, step, error)
                 if not await self._block_attempts.find_newer_names(session, transaction, error):
                     raise
-            finally:
-                RUNNING_CALLS.set(None)
         if transaction.is_alone or not transaction.may_wait:
             # The caller repeats the whole transaction.
             transaction.journal.close()
-        transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
+        if not transaction.has_queried:
+            transaction.has_queried = not isinstance(statement.tree, (SetStatement, ShowStatement))
         return result
 
     # Statements that control it.
