@@ -7,6 +7,7 @@ Invariants:
 - Cancelling the waiting task does not affect the task that settles it.
 """
 
+import threading
 import types
 from collections.abc import Callable, Generator
 from typing import Any, Generic, TypeVar
@@ -27,10 +28,16 @@ def wait_message(abort: Callable[[object], trio.lowlevel.Abort]) -> object:
 
 _CANCELLABLE = wait_message(lambda _: trio.lowlevel.Abort.SUCCEEDED)
 _SHIELDED = wait_message(lambda _: trio.lowlevel.Abort.FAILED)
-_NO_OUTCOME: Any = None
-"""Continues a task that waits for a result.  Only a cancellation gives it an outcome."""
-WAKERS: dict[trio.lowlevel.Task, Callable[[trio.lowlevel.Task, None], None]] = {}
-"""For the tasks that a result continues without trio's scheduler (`dsdb.env.poller`): the function that stands for `reschedule`."""
+
+
+class _Waking(threading.local):
+    """How the event loop of this thread continues a task whose result has arrived.  A poller does it without trio's scheduler."""
+
+    def __init__(self) -> None:
+        self.wake: Callable[[trio.lowlevel.Task, Any], None] = reschedule
+
+
+WAKING = _Waking()
 
 
 class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
@@ -50,7 +57,7 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         self.is_settled, self._value = True, value
         task, self._task = self._task, None
         if task is not None and task.custom_sleep_data is self:
-            WAKERS.get(task, reschedule)(task, _NO_OUTCOME)
+            WAKING.wake(task, None)  # only a cancellation gives it an outcome
         elif self._callback is not None:
             callback, self._callback = self._callback, None
             callback(self)

@@ -1,12 +1,13 @@
 """The poller: serves sockets, timers and buffered sends inside trio's wait for I/O, without switching to a task.
 
-    trio runs its tasks ─▶ poll: soon calls ─▶ sends ─▶ epoll ─▶ readers ─▶ soon calls ─▶ sends ─┬▶ timers ─▶ trio runs its tasks
-                                                          ▲                                      │
-                                                          └─ no task, time or other file is due ─┘
+    trio runs its tasks ─▶ poll: end of a turn ─▶ epoll ─▶ readers ─▶ end of the turn ─▶ timers ─┬▶ trio runs its tasks
+                                                    ▲                                            │
+                                                    └─ no task, deadline or other file is ready ─┘
+    end of a turn: woken tasks ─▶ soon calls ─▶ sends
 
 In trio, a received message costs a task switch and a system call that registers the socket again.  Together they cost more than handling
 a small message.  The poller registers a socket once, edge-triggered, reads it, and hands the bytes to its reader
-(docs/decisions/cluster.md).  It also continues the sessions that bytes or replies have woken (`DirectRuns`).
+(docs/decisions/cluster.md).  It also continues the tasks that bytes, timers or results have woken (`DirectRuns`).
 
 Trio has no public hook for this, so `install_poller` replaces trio's private epoll object, and looks at its run queue and its deadlines.
 Where these do not exist, and in simulations, there is no poller, and tasks do the same work.
@@ -26,17 +27,18 @@ import os
 import select
 import socket
 import sys
+import threading
 import types
 from collections import deque
-from collections.abc import Callable, Generator, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Generator
+from operator import attrgetter
 from typing import Any
 
 import outcome
 import trio
 from trio.lowlevel import current_task, reschedule
 
-from dsdb.env.pending import WAKERS, Pending, wait_message
+from dsdb.env.pending import WAKING, Pending, wait_message
 
 # The flags of epoll, which `select` has on Linux only.
 _IN, _OUT, _ERROR, _HUNG_UP, _PEER_CLOSED, _EDGES = 0x1, 0x4, 0x8, 0x10, 0x2000, 1 << 31
@@ -53,33 +55,45 @@ SESSIONS_TURN_S = 0.0001
 WRITES_TURN_S = 0.003
 """… or after this one while a soon call is pending, so that writes still share a turn of the Raft loop."""
 
-_POLLER: "trio.lowlevel.RunVar[Poller | None]" = trio.lowlevel.RunVar("dsdb poller", None)
 
-_OF_TASK = ("_abort_func", "_attempt_delivery_of_any_pending_cancel", "_cancel_status")
-"""The private attributes of a task that a step needs."""
+_NO_OUTCOME: Any = None
+_INTERNALS: Any = getattr(getattr(trio, "_core", None), "_run", None)
+_PRIVATE_NAMES = (
+    "task._abort_func",
+    "task._attempt_delivery_of_any_pending_cancel",
+    "task._cancel_status.effectively_cancelled",
+    "task._runner.deadlines._heap",
+    "task._runner.deadlines.next_deadline",
+    "task._runner.io_manager._epoll",
+    "task._runner.runq",
+    "task._runner.task_exited",
+)
+"""What a poller uses of trio, from its context of the current run."""
+
+
+class _Current(threading.local):
+    poller: "Poller | None" = None
+
+
+_CURRENT = _Current()
 
 
 def install_poller() -> "Poller | None":
     """Give the current event loop a poller, which sockets use if they are opened afterwards.  Return None if trio does not use epoll."""
-    runner: Any = getattr(current_task(), "_runner", None)
-    epoll = getattr(getattr(runner, "io_manager", None), "_epoll", None)
-    tasks, deadlines = getattr(runner, "runq", None), getattr(runner, "deadlines", None)
-    has_deadlines = hasattr(deadlines, "next_deadline") and hasattr(deadlines, "_heap")
-    if sys.platform == "linux" and isinstance(epoll, select.epoll) and isinstance(tasks, deque) and has_deadlines:
-        runner.io_manager._epoll = poller = Poller(epoll, tasks, deadlines, DirectRuns(runner))
-        _POLLER.set(poller)
-    return _POLLER.get()
+    try:
+        attrgetter(*_PRIVATE_NAMES)(_INTERNALS.GLOBAL_RUN_CONTEXT)
+        direct = DirectRuns(runner := _INTERNALS.GLOBAL_RUN_CONTEXT.task._runner)
+    except AttributeError:
+        return None
+    if sys.platform == "linux" and isinstance(epoll := runner.io_manager._epoll, select.epoll):
+        runner.io_manager._epoll = _CURRENT.poller = Poller(epoll, runner.runq, runner.deadlines, direct)
+        WAKING.wake = direct.wake
+    return _CURRENT.poller
 
 
 def current_poller() -> "Poller | None":
     """Return the poller of the current event loop, if it has one."""
-    return _POLLER.get()
-
-
-def running_directly() -> contextlib.AbstractContextManager[None]:
-    """Let the poller, if there is one, continue the current task without a turn of trio's scheduler."""
-    poller = _POLLER.get()
-    return contextlib.nullcontext() if poller is None else poller.direct.allowed()
+    return _CURRENT.poller
 
 
 def stream_error(error: OSError) -> Exception:
@@ -90,13 +104,13 @@ def stream_error(error: OSError) -> Exception:
 
 
 class DirectRuns:
-    """Makes steps of the tasks that allow it.
+    """Makes the steps of tasks that wait for bytes or for a `Pending`.
 
         through trio   bytes or a reply ─▶ poller ─▶ trio's turn: I/O, deadlines, run queue ─▶ step ─▶ trio's next timeout ─▶ poller
         directly       bytes or a reply ─▶ poller ─▶ step
 
-    A step is the same in both: it runs the coroutine up to its next wait, as the current task.  So any statement can run directly, and may
-    use all of trio.  Trio takes over at a checkpoint, and after a wait for anything but bytes or a `Pending`.
+    A step is the same in both: it runs the coroutine up to its next wait, as the current task.  So any task can run directly, and may
+    use all of trio.  Trio takes over at a checkpoint, and after any other wait.
 
     Invariants:
     - After a step the task is in the state in which trio's own loop would have left it.
@@ -106,27 +120,10 @@ class DirectRuns:
         """runner: trio's private state of this event loop."""
         self.woken: deque[trio.lowlevel.Task] = deque()
         """The tasks whose results have arrived."""
-        self._runner = runner
-        internals = getattr(getattr(trio, "_core", None), "_run", None)
-        self._current: Any = getattr(internals, "GLOBAL_RUN_CONTEXT", None)
-        self._wait: Any = getattr(internals, "WaitTaskRescheduled", None)
-        has_task = all(hasattr(current_task(), name) for name in _OF_TASK)
-        self.is_possible = has_task and hasattr(self._current, "task") and self._wait is not None and hasattr(runner, "task_exited")
-        """Whether this version of trio has all that a step needs."""
+        self._runner, self._current, self._wait = runner, _INTERNALS.GLOBAL_RUN_CONTEXT, _INTERNALS.WaitTaskRescheduled
 
-    @contextmanager
-    def allowed(self) -> Iterator[None]:
-        """Let the current task run directly."""
-        task = current_task()
-        if self.is_possible:
-            WAKERS[task] = self._wake
-        try:
-            yield
-        finally:
-            WAKERS.pop(task, None)
-
-    def _wake(self, task: Any, _: None) -> None:
-        # As in trio's run queue, a cancellation no longer ends this wait.
+    def wake(self, task: Any, _: None) -> None:
+        """Act as `reschedule`: continue a task soon, and let no cancellation end its wait."""
         task._abort_func = task.custom_sleep_data = None
         self.woken.append(task)
 
@@ -163,9 +160,9 @@ class Poller:
         self._epoll, self._tasks, self._deadlines = epoll, tasks, deadlines
         self.direct = direct
         self._now = trio.lowlevel.current_clock().current_time
-        # These are all other methods of an epoll object.  A `__getattr__` would slow down every attribute of this class.
+        # Trio also calls these methods of an epoll object.  A `__getattr__` would slow down every attribute of this class.
         self.register, self.modify, self.unregister = epoll.register, epoll.modify, epoll.unregister
-        self.close, self.fileno = epoll.close, epoll.fileno
+        self._close, self.fileno = epoll.close, epoll.fileno
         self.watches: dict[int, Watch] = {}
         """By file number."""
         self._soon: deque[Callable[[], None]] = deque()
@@ -176,8 +173,6 @@ class Poller:
         """Calls a function that sends buffered bytes, after the soon calls.  It must not raise, and must not wake a task."""
         self._timers: list[tuple[float, int, Pending[None]]] = [(math.inf, -1, Pending())]
         """A heap, by trio's time.  It is never empty."""
-        self._until = math.inf
-        """When the current `poll` returns at the latest."""
         self._timer_numbers = itertools.count()
         self._has_skipped = False
         """The last `poll` returned without asking the kernel."""
@@ -198,7 +193,6 @@ class Poller:
         """Return a Pending that is settled at a time of trio's clock.  A timer cannot be removed, so use it for short times only."""
         timer: Pending[None] = Pending()
         heapq.heappush(self._timers, (deadline, next(self._timer_numbers), timer))
-        self._until = min(self._until, deadline)
         return timer
 
     def poll(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
@@ -210,22 +204,28 @@ class Poller:
         if self._has_skipped:
             return []
         others = self._run_turns(timeout, events_max + len(self.watches))
-        while self._timers[0][0] <= self._now():
-            heapq.heappop(self._timers)[2].settle(None)
+        # Trio takes the loop for idle if its own queue is empty.
+        while self.direct.woken:
+            reschedule(self.direct.woken.popleft(), _NO_OUTCOME)
         return others
+
+    def close(self) -> None:
+        """Close the epoll object, at the end of the event loop."""
+        _CURRENT.poller, WAKING.wake = None, reschedule
+        self._close()
 
     def _run_turns(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
         watches, tasks, postponed, deadlines = self.watches, self._tasks, self._postponed, self._deadlines
-        soon, woken = self._soon, self.direct.woken
+        timers, soon, woken = self._timers, self._soon, self.direct.woken
         others: list[tuple[int, int]] = []
         time = self._now()
-        self._until = min(time + timeout, self._timers[0][0])
+        until = time + timeout
         while True:
             # Callbacks may have set deadlines since trio computed its timeout.
-            if deadlines._heap and deadlines._heap[0][0] < self._until:
-                self._until = min(self._until, deadlines.next_deadline())
-            timeout = 0 if soon or woken or tasks or postponed or time > self._until else self._until - time
-            for file, flags in self._epoll.poll(timeout, events_max):
+            if deadlines._heap and deadlines._heap[0][0] < until:
+                until = min(until, deadlines.next_deadline())
+            timeout = min(until, timers[0][0]) - time
+            for file, flags in self._epoll.poll(0 if timeout < 0 or soon or woken or tasks or postponed else timeout, events_max):
                 if file not in watches:
                     others.append((file, flags))
                 elif self.answers_nodes_first and (watch := watches[file]).is_of_session():
@@ -236,7 +236,12 @@ class Poller:
                 self._finish_turn()
             if postponed:
                 self._continue_sessions()
-            if others or tasks or (time := self._now()) >= self._until:
+            if (time := self._now()) >= timers[0][0]:
+                while timers[0][0] <= time:
+                    heapq.heappop(timers)[2].settle(None)
+                self._finish_turn()
+                time = self._now()
+            if others or tasks or time >= until:
                 return others
 
     def _continue_sessions(self) -> None:
@@ -314,8 +319,8 @@ class Watch:
         await trio.lowlevel.wait_task_rescheduled(self._abort_write)
 
     def is_of_session(self) -> bool:
-        """Say whether the reader is a task that runs directly."""
-        return self._take is None and self._reader in WAKERS
+        """Say whether the reader is a task, as that of a session is.  Functions read the messages of nodes."""
+        return self._take is None and self._reader is not None
 
     def notify(self, flags: int) -> None:
         """Handle an event of the socket."""
@@ -342,11 +347,9 @@ class Watch:
             self._bytes_max = RECEIVE_BYTES_MORE if self._is_missed else RECEIVE_BYTES
             if self._is_missed and self._reader is not None:
                 self._report_again()
-        elif reader in WAKERS:
+        else:
             self._reader = None
             self._step(reader, data)
-        else:
-            self._wake_reader(data)
 
     def _note_event(self, flags: int) -> bool:
         """Wake the writer if the event concerns it.  Return whether to read."""
@@ -377,7 +380,7 @@ class Watch:
         self._poller.modify(self._file, self._flags)
 
     def _wake_reader(self, received: Any) -> None:
-        """received: bytes, or the outcome of an error."""
+        """received: b"", or the outcome of an error."""
         task, self._reader, self._take = self._reader, None, None
         if task is not None:
             reschedule(task, received)

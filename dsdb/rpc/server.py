@@ -23,7 +23,6 @@ import trio
 
 from dsdb.env import NodeStream
 from dsdb.env.pending import Pending
-from dsdb.env.poller import running_directly
 from dsdb.kv.ids import NodeId
 from dsdb.rpc.errors import Declined, FrameError
 from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, FrameKind, FrameReader, encode_frame, encode_header
@@ -311,7 +310,7 @@ class _Connection:
 
     async def _work(self, worker: _Worker) -> None:
         task, context = trio.lowlevel.current_task(), copy_context()
-        with running_directly(), worker.scope:
+        with worker.scope:
             while True:
                 await self._serve_call(*await worker.call.wait())
                 if worker.scope.cancel_called or len(self._idle) >= IDLE_WORKERS_MAX:

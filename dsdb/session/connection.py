@@ -27,7 +27,6 @@ from typing import Generic, TypeVar
 import pyarrow as pa
 import trio
 
-from dsdb.env.poller import running_directly
 from dsdb.protocol.errors import ProtocolError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import Link
@@ -130,7 +129,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         session = self.session
         try:
             while True:
-                with running_directly(), session.new_scope():
+                with session.new_scope():
                     await self._serve()
                 if not (session.is_interrupted and await self._report_interruption()):
                     break

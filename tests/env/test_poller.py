@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from dsdb.env import Address, TcpNetwork, TcpStream, beats
-from dsdb.env.poller import RECEIVE_BYTES, current_poller, install_poller, running_directly
+from dsdb.env.poller import RECEIVE_BYTES, current_poller, install_poller
 from dsdb.rpc.send_queue import SendQueue
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
@@ -28,7 +28,7 @@ def run(body):
     """Run `body(near, far, nursery)` with a poller and both ends of a TCP connection."""
 
     async def main():
-        assert install_poller() is not None, "this version of trio has moved its epoll object, so nodes are slower"
+        assert install_poller() is not None, "this version of trio has moved a private attribute, so nodes are slower"
         network = TcpNetwork()
         listener = await network.listen(Address("127.0.0.1", 0))
         with trio.fail_after(20):
@@ -258,12 +258,11 @@ def test_a_node_may_be_answered_between_two_sessions(answers_nodes_first, place,
 
         async def session(sock):
             async with TcpStream(sock) as stream:
-                with running_directly():
-                    await stream.receive_some()
-                    if not served:
-                        node[1].send(b"x")
-                    served.append("session")
-                    await stream.receive_some()
+                await stream.receive_some()
+                if not served:
+                    node[1].send(b"x")
+                served.append("session")
+                await stream.receive_some()
 
         async def read_node():
             async with TcpStream(node[0]) as stream:
