@@ -1,7 +1,7 @@
 """The Raft loop: performs the effects of all Raft groups of a store, in turns.
 
-    dirty groups ─▶ ready() ─▶ one batch: log, hard states, applied commands ─▶ write ─▶ send, answer   (a turn: no await)
-                                                                                  └─▶ sync ─▶ synced, acknowledge
+    dirty groups ─▶ ready() ─▶ send ─▶ write one batch: log, hard states, applied commands ─▶ answer   (a turn: no await)
+                                         └─▶ sync ─▶ synced, acknowledge
 
 The poller runs a turn after the tasks and readers that gave it work.  While the disk is fast, it also syncs small writes
 (`_sync_promptly`, docs/decisions/storage.md).  Two tasks do the rest, and everything if there is no poller.  The flusher runs turns and
@@ -9,7 +9,8 @@ syncs them in the disk thread; the stepper runs turns while the flusher waits fo
 next one.
 
 Invariants:
-- Messages leave only after their turn's batch is written; `messages_after_sync` leave only after all earlier writes are durable.
+- `messages_after_sync` leave only after all earlier writes are durable.  Other messages depend on no write, so a leader's entries leave
+  before it writes them itself.
 - A batch that a busy or full disk refuses is kept and written again.  No other turn runs before.
 - The effects of an entry are visible, and its latches are released, before its proposer is answered.
 - Groups are processed in the order of their range ids.
@@ -19,7 +20,7 @@ Invariants:
 
 import logging
 from bisect import bisect_right
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable
 from contextvars import copy_context
 from functools import partial
@@ -127,15 +128,13 @@ class RaftLoop:
         """Ranges whose Raft core is ticked."""
         self._changed: set[RangeId] = set()
         """Ranges that had a turn since `take_changed`, or were awake then."""
-        self._to_apply: dict[RangeId, deque[Entry]] = {}
+        self._to_apply: defaultdict[RangeId, deque[Entry]] = defaultdict(deque)
         """Committed entries that the cores returned and that are not applied yet."""
         self._batch: WriteBatch = context.engine.new_batch()
         self._after_write: list[Callable[[], None]] = []
         """Functions to call after `_batch` is written."""
         self._unwritten: list[tuple[Replica, Proposal]] = []
         """Proposals to answer after `_batch` is written."""
-        self._staged: list[Addressed] = []
-        """Messages that leave after `_batch` is written."""
         self.is_stalled = False
         """The engine refused `_batch`, which must be written before anything else."""
         self._has_more = False
@@ -374,27 +373,28 @@ class RaftLoop:
         self._has_more = False
         while self._dirty and not self._has_more:
             self.turns += 1
-            range_ids = sorted(self._dirty)
+            range_ids, self._dirty = sorted(self._dirty), set()
             if len(range_ids) > TURN_RANGES:
                 range_ids = self._some_of(range_ids, first)
-            self._dirty.difference_update(range_ids)
             self._changed.update(range_ids)
-            for range_id in range_ids:
-                replica = self._replicas.get(range_id)
-                if replica is None or replica.is_destroyed or replica.is_installing:
-                    continue
-                if not replica.is_halted or replica.can_be_destroyed:
-                    self._perform(replica)
+            for replica in filter(None, map(self._replicas.get, range_ids)):
+                self._perform(replica)
+            # A commit waits for a follower's sync, which ends later than this store's own.
+            if self._needs_sync and self.outbox.flush() and self._poller is not None:
+                self._poller.send_now()
             if not self._write():
                 break
         self.outbox.flush()
 
     def _some_of(self, range_ids: list[RangeId], first: RangeId | None) -> list[RangeId]:
-        """Choose some of very many dirty ranges in rotation, and always the system range and `first`."""
+        """Choose some of very many dirty ranges in rotation, and always the system range and `first`.  The others stay dirty."""
         begin = bisect_right(range_ids, self._turned_last)
         some = [*range_ids[begin:], *range_ids[:begin]][:TURN_RANGES]
         self._turned_last, self._has_more = some[-1], True
-        return [one for one in (SYSTEM_RANGE, first) if one in self._dirty and one not in some] + some
+        self._dirty = set(range_ids).difference(some)
+        urgent = [one for one in dict.fromkeys((SYSTEM_RANGE, first)) if one in self._dirty]
+        self._dirty.difference_update(urgent)
+        return urgent + some
 
     def _write(self) -> bool:
         """Write the turn's batch and do what depends on it.  Return whether the engine accepted it."""
@@ -409,11 +409,8 @@ class RaftLoop:
             self._batch = context.engine.new_batch()
         context.disk_health.accept()
         self.is_stalled = False
-        self._unwritten.clear()
-        if self._staged:
-            staged, self._staged = self._staged, []
-            self.outbox.add(staged)
         if self._after_write:
+            self._unwritten.clear()
             after_write, self._after_write = self._after_write, []
             for act in after_write:
                 act()
@@ -421,49 +418,59 @@ class RaftLoop:
 
     def _perform(self, replica: Replica) -> None:
         """Put a group's effects into the batch."""
+        if replica.is_destroyed or replica.is_installing:
+            return
         if (replica.removal_notices or replica.is_absorbed) and replica.can_be_destroyed:
             self._after_write.append(self._events.on_removed(replica, self._batch))
             return
-        raft = replica.raft
-        range_id = replica.range_id
-        queue = self._to_apply.get(range_id)
+        if replica.is_halted:
+            return
+        raft, range_id = replica.raft, replica.range_id
         if raft.has_ready:
             ready = raft.ready()
-            if ready.role_change is not None or ready.snapshot is not None or raft.log.applying < raft.log.commit:
-                self._dirty.add(range_id)  # the core has more effects, or the store's answer to these may cause some
-            if ready.role_change is not None:
-                self._events.on_role(replica, ready.role_change)
-            if ready.snapshot is not None:
-                # The Raft snapshot replaces all entries that were to be applied.
-                self._to_apply.pop(range_id, None)
-                queue = None
-                self._after_write.append(self._events.on_snapshot_switched(replica, self._batch, ready))
-            if ready.hard_state is not None:
-                self._batch.put(META, replica.keys.hard_state, encode(ready.hard_state))
+            if ready.role_change or ready.snapshot or ready.hard_state:
+                self._change_state(replica, ready)
             if ready.entries:
                 replica.log.append(self._batch, ready.entries)
-            if ready.messages:
-                self._stage(replica, ready.messages, self._staged)
-            if ready.messages_after_sync:
-                # Earlier turns or this one may have written data that is not durable yet.
-                is_durable = not (self._needs_sync or self._is_syncing or ready.stable is not None)
-                self._stage(replica, ready.messages_after_sync, self._staged if is_durable else self._held)
-            if ready.stable is not None:
+            if ready.stable:
                 self._marks[range_id] = ready.stable
                 self._needs_sync = True
-            if ready.committed and (not replica.machine.is_damaged or replica.is_installing):
-                if queue is None:
-                    queue = self._to_apply[range_id] = deque()
-                queue.extend(ready.committed)
+            if ready.messages:
+                self.outbox.add(self._addressed(replica, ready.messages))
+            if ready.messages_after_sync:
+                # Earlier turns or this one may have written data that is not durable yet.
+                send = self._held.extend if self._needs_sync or self._is_syncing else self.outbox.add
+                send(self._addressed(replica, ready.messages_after_sync))
+            if ready.committed:
+                if not replica.machine.is_damaged or replica.is_installing:
+                    self._to_apply[range_id] += ready.committed
+                if raft.log.applying < raft.log.commit:
+                    self._dirty.add(range_id)
+        queue = self._to_apply.get(range_id)
         if queue and not replica.is_installing and range_id not in self._context.merges_ahead.waiting:
             self._apply(replica, queue)
 
-    def _stage(self, replica: Replica, messages: tuple[Message, ...], target: list[Addressed]) -> None:
+    def _change_state(self, replica: Replica, ready: Ready) -> None:
+        """Perform the effects that plain replication does not have."""
+        self._dirty.add(replica.range_id)  # the store's answer to them may cause more
+        if ready.role_change is not None:
+            self._events.on_role(replica, ready.role_change)
+        if ready.snapshot is not None:
+            # The Raft snapshot replaces all entries that were to be applied.
+            self._to_apply.pop(replica.range_id, None)
+            self._after_write.append(self._events.on_snapshot_switched(replica, self._batch, ready))
+        if ready.hard_state is not None:
+            self._batch.put(META, replica.keys.hard_state, encode(ready.hard_state))
+
+    def _addressed(self, replica: Replica, messages: tuple[Message, ...]) -> list[Addressed]:
+        """Return messages with the stores that get them.  A Raft snapshot is streamed instead, from the state after this turn."""
+        found: list[Addressed] = []
         for message in messages:
             if type(message) is InstallSnapshot:
                 self._after_write.append(partial(self._events.on_snapshot_wanted, replica, message))
             elif (to := replica.stores.get(message.to)) is not None:
-                target.append((to, RaftEnvelope(replica.range_id, message)))
+                found.append((to, RaftEnvelope(replica.range_id, message)))
+        return found
 
     # ---- Apply ----
 

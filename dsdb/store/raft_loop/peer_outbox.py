@@ -161,10 +161,10 @@ class Outbox:
         """Tell a store that a third replica has taken a Raft snapshot, and so skips the splits up to its index."""
         self._to(to).installed.append((range_id, replica_id, index))
 
-    def flush(self) -> None:
-        """Send a frame to every store for which there is something to send."""
+    def flush(self) -> bool:
+        """Send a frame to every store for which there is something to send.  Return whether there was any."""
         if not self._messages:
-            return
+            return False
         all_messages, self._messages = self._messages, {}
         refuses_writes = self._disk_health.refuses_writes
         disk = self._disk_health.state if refuses_writes else self._disk_health.space
@@ -199,3 +199,4 @@ class Outbox:
                     installed=tuple(frame.installed),
                 ),
             )
+        return True
