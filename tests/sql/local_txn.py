@@ -494,6 +494,7 @@ class LocalRunner:
                 yield batch
             return
         self.functions.prepare(stage.sql)
+        self.functions.define_macros(self.connection, stage.sql)
         cursor = self.connection.cursor()
         cursor.register("input", scanned)
         for side in stage.beside:

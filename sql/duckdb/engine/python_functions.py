@@ -1,8 +1,8 @@
-"""Registers the Python functions that the engine's SQL calls (`dsdb.sql.functions.python_udfs`), each at its first use.
+"""Registers the Python functions (`dsdb.sql.functions.python_udfs`) and the macros that the engine's SQL calls, each at its first use.
 
     "py reverse(text)"(a)  ─▶  Arrow array of up to 2,048 rows ─▶ datums ─▶ reverse ─▶ Arrow array
 
-Registering a function takes about a millisecond, so registering all of them would slow the start of a node.
+Registering one takes a millisecond or two, so registering all of them would slow the first query of a node.
 
 Invariants:
 - An SQL error keeps its SQLSTATE through the engine, in brackets before the message (`engine_errors`).
@@ -13,6 +13,7 @@ Invariants:
 import itertools
 import json
 import re
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from functools import partial
@@ -46,9 +47,10 @@ ITEM_BYTES = 8
 """Least memory of an array's item."""
 
 _ENGINE_BOOL = pa.bool8()
-_MACROS = (*ENGINE_MACROS, *ARRAY_MACROS, *TIME_MACROS, *JSON_MACROS)
+MACROS = {macro.partition("(")[0]: macro for macro in (*ENGINE_MACROS, *ARRAY_MACROS, *TIME_MACROS, *JSON_MACROS)}
+"""Definitions by name.  A macro calls only earlier ones."""
 _UDF_CALLS = re.compile(r'"(py [^"]+)"\(')
-_MACRO_CALLS = re.compile(rf"\b(invoke|{'|'.join(macro.partition('(')[0] for macro in _MACROS)})\(")
+_MACRO_CALLS = re.compile(rf"\b(invoke|{'|'.join(MACROS)})\(")
 
 
 def udfs_in(sql: str) -> frozenset[str]:
@@ -74,7 +76,7 @@ class _Query(NamedTuple):
 
 
 class EngineFunctions:
-    """The Python functions that are registered with one engine database."""
+    """The Python functions and macros that are registered with one engine database."""
 
     def __init__(self, root: duckdb.DuckDBPyConnection) -> None:
         """root: the connection that is closed last, because the engine drops functions with the connection that registered them."""
@@ -84,11 +86,24 @@ class EngineFunctions:
         self._queries: dict[int, _Query] = {}
         self._calls: dict[int, tuple[str, StoppableWork]] = {}
         """The running calls with the names of their functions, by their numbers."""
-        for macro in _MACROS:
-            root.execute(f"CREATE OR REPLACE MACRO {macro}")
+        self._missing_macros = dict(MACROS)
+        self._defining = threading.Lock()
+        """Protects `_missing_macros`."""
+
+    def define_macros(self, connection: duckdb.DuckDBPyConnection, sql: str) -> None:
+        """Define the missing macros whose names occur in a query, and those that they call.  Blocks.  Raises duckdb.Error."""
+        text, needed = sql.lower(), list[str]()
+        with self._defining:
+            for name in reversed(self._missing_macros):
+                if name in text or any(name in MACROS[caller] for caller in needed):
+                    needed.append(name)
+            for name in reversed(needed):
+                # An interrupted definition may have taken effect.
+                connection.execute(f"CREATE OR REPLACE MACRO {MACROS[name]}")
+                del self._missing_macros[name]
 
     def prepare(self, sql: str) -> int:
-        """Register the functions that a query calls, unless they are known.  Return its number, for `end`."""
+        """Register the Python functions that a query calls, unless they are known.  Return its number, for `end`."""
         query = _Query(next(self._numbers), udfs_in(sql), ACCOUNT.get())
         self._register(sorted(query.names))
         self._queries[query.number] = query

@@ -216,6 +216,7 @@ class QueryEngine:
         connection = database.idle.pop()
 
         def select() -> pa.Table:
+            database.functions.define_macros(connection, sql)
             if calls is None:
                 return _select(connection, sql, inputs, self.spool())
             if sum(table.num_rows for table in inputs.values()) >= STEPS_ROWS_MIN:

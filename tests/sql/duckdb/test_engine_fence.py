@@ -1,10 +1,12 @@
 """The query engine computes as PostgreSQL does, reads only its inputs, and can be cancelled."""
 
 import contextlib
+import re
 import time
 import uuid
 from collections.abc import Iterator
 
+import duckdb
 import numpy as np
 import pyarrow as pa
 import pytest
@@ -13,6 +15,7 @@ import trio.testing
 
 from dsdb.sql import errors
 from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError
+from dsdb.sql.duckdb.engine.python_functions import MACROS, EngineFunctions
 from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
 
 SMALL = EngineLimits(memory_bytes_max=64 << 20, spill_bytes_max=16 << 20, exchange_bytes_max=4 << 20, connections=2)
@@ -37,6 +40,18 @@ def test_integer_division_truncates(engine: QueryEngine) -> None:
 def test_division_by_zero_is_an_error(engine: QueryEngine, division: str) -> None:
     with pytest.raises(errors.DivisionByZeroError, match="division by zero"):
         run(engine, f"SELECT {division}")
+
+
+def test_a_macro_is_defined_with_those_that_it_calls() -> None:
+    names = list(MACROS)
+    for place, name in enumerate(names):
+        assert not set(re.findall(r"\w+", MACROS[name].lower())) & set(names[place + 1 :]), name
+    with duckdb.connect(config={"threads": 1}) as root:
+        sql = "SELECT HAS_ARRAY_HEADER([1])"
+        EngineFunctions(root).define_macros(root.cursor(), sql)
+        assert root.execute(sql).fetchall() == [(None,)]
+        with pytest.raises(duckdb.CatalogException):
+            root.execute("SELECT numeric_scale('1')")
 
 
 def test_nulls_sort_as_in_postgres(engine: QueryEngine) -> None:

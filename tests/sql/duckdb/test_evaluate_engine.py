@@ -14,7 +14,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
+from dsdb.sql.duckdb.engine.python_functions import MACROS, EngineFunctions
 from dsdb.sql.duckdb.printer import render
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidParameterError, SqlError
 from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
@@ -47,7 +47,9 @@ def engine() -> Iterator[duckdb.DuckDBPyConnection]:
     connection = duckdb.connect(":memory:")
     for statement in FENCE:
         connection.execute(statement)
-    EngineFunctions(connection).prepare("".join(f'"{name}"(' for name in PYTHON_UDFS))
+    functions = EngineFunctions(connection)
+    functions.prepare("".join(f'"{name}"(' for name in PYTHON_UDFS))
+    functions.define_macros(connection, " ".join(MACROS))
     yield connection
     connection.close()
 

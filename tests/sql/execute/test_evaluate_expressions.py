@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
+from dsdb.sql.duckdb.engine.python_functions import MACROS, EngineFunctions
 from dsdb.sql.duckdb.printer import engine_sql
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
@@ -36,7 +36,9 @@ def engine() -> Iterator[duckdb.DuckDBPyConnection]:
     connection = duckdb.connect(":memory:")
     for statement in FENCE:
         connection.execute(statement)
-    EngineFunctions(connection).prepare("".join(f'"{name}"(' for name in PYTHON_UDFS))
+    functions = EngineFunctions(connection)
+    functions.prepare("".join(f'"{name}"(' for name in PYTHON_UDFS))
+    functions.define_macros(connection, " ".join(MACROS))
     yield connection
     connection.close()
 

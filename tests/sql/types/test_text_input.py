@@ -58,5 +58,6 @@ def test_the_engine_reads_text_as_postgres_does(engine: duckdb.DuckDBPyConnectio
             engine.register("texts", pa.table({"a": texts}))
             sql = f"SELECT {engine_cast(engine_cast('a', TEXT, type_), type_, TEXT)} FROM texts"
             functions.prepare(sql)
+            functions.define_macros(engine, sql)
             found = [row[0] for row in engine.execute(sql).fetchall()]
             assert list(zip(texts, found)) == [(text, read[text]) for text in texts], name
