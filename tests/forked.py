@@ -7,6 +7,7 @@ systems other than Linux.  A program that starts dsdb processes itself gets a co
     pytest ── socket ──▸ main: imports dsdb once ── fork ──▸ short-lived ── fork ──▸ dsdb start …, adopted by pytest
 """
 
+import atexit
 import ctypes
 import fcntl
 import gc
@@ -43,7 +44,11 @@ SCRIPTS = (str(ROOT / "tests/faults/node_main.py"),)
 PROGRAMS = ROOT / "tests/released"
 """Folder of scripts, which tests also copy.  The `dsdb` processes that they start are forked, too."""
 COMMANDS = ("dsdb", str(Path(sys.executable).with_name("dsdb")))
-IMPORTS = ("dsdb.cli.start", "dsdb.cli.shell.command", "dsdb.cli.import_export", "dsdb.cli.cert", "dsdb.driver.cursor")
+IMPORTS = (
+    *("dsdb.cli.start", "dsdb.cli.shell.command", "dsdb.cli.import_export", "dsdb.cli.cert", "dsdb.driver.cursor", "dsdb.cli.main"),
+    *("dsdb.cli.migrate.command", "psycopg", "dsdb.cli.node_commands", "dsdb.cli.debug", "dsdb.cli.dump", "rich.table", "rich.progress"),
+    *("dsdb.node.http.application", "dsdb.node.http.metrics", "dsdb.node.http.server", "dsdb.node.http.statements", "dsdb.node.embedded"),
+)
 """Modules that nodes and commands import, directly or through others."""
 OPTIONS = {"stdin", "stdout", "stderr", "text", "env", "cwd", "process_group", "pass_fds"}
 """Supported options of `subprocess.Popen`.  With any other, a command starts as usual."""
@@ -199,11 +204,22 @@ def _postpone_passes() -> None:
     garbage_collector.GROWTH = garbage_collector.LIVE_GROWTH = PASS_GROWTH
 
 
+def _keep_modules(names: list[str]) -> None:
+    """Hide modules from the interpreter's exit.  Freeing their objects would copy the shared memory, and cost more than most commands."""
+    kept = [sys.modules.pop(name, None) for name in names]
+    ctypes.pythonapi.Py_IncRef(ctypes.py_object(kept))
+
+
 def main() -> None:
+    inherited: list[str] = []
+    atexit.register(_keep_modules, inherited)  # first, so that it runs last
+    gc.disable()
     for name in IMPORTS:
         importlib.import_module(name)
+    inherited += [name for name in sys.modules if name.partition(".")[0] not in sys.stdlib_module_names and name != "__main__"]
     gc.collect()
     gc.freeze()
+    gc.enable()
     arguments, directory, environment = _wait_for_request(socket.socket(fileno=int(sys.argv[1])))
     if _starts_processes(arguments):
         asking, asked = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
