@@ -12,19 +12,16 @@ import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.storage import formats
 from tests.migrate.databases import wait_until
+from tests.released.sources import source_of
 from tests.released.test_released import RELEASES
 
-ROOT = Path(__file__).parents[2]
 
-
-def unpacked(commit: str, tmp_path: Path) -> tuple[str, ...]:
-    """Unpack a release.  Return its command."""
-    source = tmp_path / "released"
-    source.mkdir()
-    packed = subprocess.run(["git", "-C", str(ROOT), "archive", commit, "dsdb", "sql", "storage"], capture_output=True)
-    if packed.returncode:
+def released_launcher(commit: str) -> tuple[str, ...]:
+    """Return the command of a release."""
+    try:
+        source = source_of(commit)
+    except subprocess.CalledProcessError:
         pytest.skip(f"this clone lacks commit {commit}")
-    subprocess.run(["tar", "-x", "-C", str(source)], input=packed.stdout, check=True)
     return ("env", "-C", str(source), sys.executable, "-m", "dsdb.cli")
 
 
@@ -36,7 +33,7 @@ def run(node: NodeProcess, text: str) -> list[tuple[object, ...]]:
 
 @pytest.mark.long
 def test_an_older_cluster_refuses_new_nodes_and_upgrades_with_all_nodes_stopped(tmp_path: Path) -> None:
-    old = unpacked(RELEASES[-2], tmp_path)
+    old = released_launcher(RELEASES[-2])
     first = NodeProcess(tmp_path / "first", launcher=old).start()
     with ExitStack() as nodes:
         nodes.callback(first.kill)
@@ -74,7 +71,7 @@ def test_an_older_cluster_refuses_new_nodes_and_upgrades_with_all_nodes_stopped(
 
 @pytest.mark.long
 def test_a_node_of_the_last_release_serves_until_the_version_is_raised(tmp_path: Path) -> None:
-    released = unpacked(RELEASES[-1], tmp_path)
+    released = released_launcher(RELEASES[-1])
     old = NodeProcess(tmp_path / "old", launcher=released)
     with ExitStack() as nodes:
         nodes.callback(old.start().kill)

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from dsdb.cli.processes import NodeProcess
-from tests.cluster.test_mixed_versions import run, unpacked
+from tests.cluster.test_mixed_versions import released_launcher, run
 from tests.publishing.consumer import Connection, Consumer
 from tests.publishing.resuming_consumer import ResumingConsumer
 
@@ -27,7 +27,7 @@ async def replication(node: NodeProcess) -> Connection:
 
 @pytest.mark.long
 def test_consumers_have_no_gap_and_no_repeat(tmp_path: Path) -> None:
-    launcher, ids = unpacked(RELEASE, tmp_path), itertools.count(1)
+    launcher, ids = released_launcher(RELEASE), itertools.count(1)
     whole, nodes = Consumer({"t": ("id",)}), list[NodeProcess]()
 
     def write(*at: NodeProcess) -> int:

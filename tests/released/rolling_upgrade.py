@@ -28,9 +28,9 @@ import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.storage import formats
 from tests.faults.tenants import Tenants
+from tests.released.sources import source_of
 from tests.released.test_released import RELEASES
 
-ROOT = Path(__file__).parents[2]
 PATIENCE_S = 120.0
 SLOW_S = 1.0
 TABLES = (
@@ -235,11 +235,7 @@ def main(python: str | None, load: float) -> None:
     directory = Path(tempfile.mkdtemp(prefix="dsdb-upgrade-"))
     interpreter: tuple[str, ...] = (python or "",)
     if python is None:
-        (directory / "source").mkdir()
-        folders = ("dsdb", "sql", "storage")
-        packed = subprocess.run(["git", "-C", str(ROOT), "archive", RELEASES[-1], *folders], stdout=subprocess.PIPE, check=True)
-        subprocess.run(["tar", "-x", "-C", str(directory / "source")], input=packed.stdout, check=True)
-        interpreter = ("env", "-C", str(directory), f"PYTHONPATH={directory / 'source'}", sys.executable)
+        interpreter = ("env", "-C", str(directory), f"PYTHONPATH={source_of(RELEASES[-1])}", sys.executable)
     upgrade = Upgrade(directory, (*interpreter, "-m", "dsdb.cli"), load)
     try:
         for text in TABLES:

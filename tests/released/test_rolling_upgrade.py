@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.released.rolling_upgrade import ROOT
+from tests.released.sources import ROOT
 from tests.released.test_released import RELEASES
 
 
