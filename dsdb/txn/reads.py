@@ -18,7 +18,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import AbstractContextManager
 from itertools import compress, filterfalse, repeat
-from typing import TypeAlias
+from typing import Self, TypeAlias
 
 import msgspec
 
@@ -458,6 +458,11 @@ class TxnReads(TxnWrites, eq=False):
             return write.must_be_absent or self._snapshot.values.get(key, b"") is None
         return write.must_be_absent or ((held := self._weak.held.get(key)) is not None and held[1] is None)
 
+    def has_written_row(self, key: bytes) -> bool:
+        """Tell whether the buffer has a row at a key."""
+        write = self._buffer.by_key.get(key)
+        return write is not None and write.value is not None
+
     def has_read(self, keys: Sequence[bytes]) -> bool:
         """Tell whether `get` would return these keys from the cache, without a request."""
         return all(map(self._snapshot.values.__contains__, keys))
@@ -522,6 +527,11 @@ class TxnReads(TxnWrites, eq=False):
             yield MarkedReader(self, mark)
         finally:
             self._buffer.marks.remove(mark)
+
+    @property
+    def newest(self) -> Self:
+        """The transaction itself, also through a `reader`."""
+        return self
 
     def changes(
         self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False, within: Sequence[Span] = ()

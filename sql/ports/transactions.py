@@ -211,6 +211,9 @@ class Transaction(Protocol):
     def has_created(self, key: bytes) -> bool:
         """Tell whether it has written a row at a key that it had found absent; False if it no longer knows that."""
 
+    def has_written_row(self, key: bytes) -> bool:
+        """Tell whether its latest write of a key is a row that is not flushed."""
+
     def has_read(self, keys: Sequence[bytes]) -> bool:
         """Tell whether the transaction has read all these keys before, so that `get` needs no request."""
 
@@ -235,6 +238,10 @@ class Transaction(Protocol):
 
         While it is open, the writes so far must not be rolled back.
         """
+
+    @property
+    def newest(self) -> "Transaction":
+        """The transaction itself, whose reads see all its writes, also if this is a `reader`."""
 
     def changes(
         self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False, within: Sequence[Span] = ()

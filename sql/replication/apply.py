@@ -31,7 +31,6 @@ from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.execute.writes.steps import CompiledWrite
-from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 from dsdb.sql.ports.publishers import SourceColumns
 from dsdb.sql.replication.replica_identity import RowFinder, row_finder
@@ -196,8 +195,7 @@ class _Write:
     async def run(self, olds: Sequence[Row], rows: Sequence[Row], execution: Execution) -> None:
         """Write rows."""
         if rows:
-            compiled = self.compiled
-            writing = Writing(compiled.write.writer, compiled.triggers, begin_run(execution), execution, compiled.positions)
+            writing = self.compiled.begin(begin_run(execution))
             await self._steps.all_rows(olds, rows, writing)
             await writing.finish()
 

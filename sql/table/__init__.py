@@ -5,5 +5,5 @@
     inverted       the operator classes of inverted indexes, which `inverted_entries` applies to rows
     writer         old and new rows ─▶ all keys that change
 
-All statements write through `writer.TableWriter`, and decode rows by `table_rows.TableRows`.
+All statements make their keys by `writer.TableWriter`, and decode rows by `table_rows.TableRows`.
 """

@@ -1,4 +1,4 @@
-"""Foreign keys between rows: the key that a row refers to, and the spans that hold the rows which refer to it.
+"""Foreign keys between rows: the key that a row refers to, and the keys that a statement adds and removes.
 
     child (id, order_id) ── FOREIGN KEY (order_id) ──▶ parent's unique index on (id)
 
@@ -9,7 +9,7 @@ Invariants:
 - A referenced key that only changes its spelling counts as updated, as in PostgreSQL.  So CASCADE copies the spelling.
 """
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from decimal import Decimal
 from functools import cached_property, reduce
 from itertools import repeat
@@ -19,7 +19,7 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor, IndexDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
@@ -31,7 +31,6 @@ from dsdb.sql.types.key_forms import compare_alike, key_form, unpadded
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_codec import encode_datum
-from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span
 
 UNIQUE_VALUES_MAX = 50_000
@@ -59,8 +58,8 @@ class Reference:
         self.foreign_key = foreign_key
         self.parent = parent
         self.tree = tree
-        self.actions: Any = None
-        """Cache of the compiled actions of the cascades that begin with it (`dsdb.sql.execute.writes.foreign_keys`)."""
+        self.search: Any = None
+        """Cache of the compiled search for the rows that refer to keys (`dsdb.sql.execute.writes.referring_rows`)."""
         referenced = parent if tree is None else tree.table
         index = referenced.referenced_index(foreign_key.parent_columns)
         assert index is not None, f"foreign key {foreign_key.name} refers to a unique index"
@@ -88,7 +87,6 @@ class Reference:
         self._spelled = [at for at in self.parent_positions if has_action and not is_exact(parent.columns[at].type)]
         """Positions of the parent's columns in which another spelling of an equal value starts ON UPDATE."""
         self._converters = None if self.is_alike else [_converter(ours, theirs) for ours, theirs in kinds]
-        self._access = _access(child, [pairs[column_id] for column_id in ids]) if self.is_alike else None
 
     @cached_property
     def key_in_child(self) -> Callable[[Sequence[Datum]], bytes | None]:
@@ -160,42 +158,6 @@ class Reference:
             return self._parent_rows.keys_of([rows.column(position) for position in self.child_positions])
         return [self.key_in_child(row) or b"" for row in datum_rows(rows_of(self.child).layout.columns, rows, self.child_positions)]
 
-    @property
-    def child_rows(self) -> TableRows | None:
-        """The child's index that finds rows by the foreign key, as a table; None if it has none."""
-        return None if self._access is None else self._access[0]
-
-    @property
-    def is_exact(self) -> bool:
-        """Whether all rows in a span of `child_rows` refer to its values."""
-        return self._access is not None and len(self._access[1]) == len(self.child_positions)
-
-    def span(self, values: Sequence[Datum]) -> Span | None:
-        """Return the span of `child_rows` with the rows that may refer to some values, given in the order of the parent's index."""
-        assert self._access is not None, "only with an index"
-        rows, order = self._access
-        try:
-            return rows.key_codec.span_of_prefix([values[position] for position in order], rows.prefix)
-        except ValueRangeError:
-            # The child's column is too narrow for this value.
-            return None
-
-    @property
-    def leading_column(self) -> int:
-        """The number of the column, in the order of the parent's index, with which the keys of `child_rows` begin."""
-        assert self._access is not None, "only with an index"
-        return self._access[1][0]
-
-    def span_between(self, values: Sequence[Datum]) -> Span:
-        """Return the span of `child_rows` from one value of the `leading_column` to another."""
-        assert self._access is not None, "only with an index"
-        rows = self._access[0]
-        try:
-            spans = [rows.key_codec.span_of_prefix([value], rows.prefix) for value in values]
-        except ValueRangeError:
-            return rows.span
-        return Span(min(span.start for span in spans), max(span.end for span in spans))
-
 
 def is_exact(type_: SqlType) -> bool:
     """Tell whether equal values of a type have one form, so that Arrow can compare them."""
@@ -212,23 +174,6 @@ def _converter(child_type: SqlType, parent_type: SqlType) -> Callable[[Any], Dat
     if child_type.kind is not parent_type.kind:
         return Decimal if parent_type.kind is Kind.DECIMAL else float
     return unpadded if child_type.definition.is_padded else (lambda value: value)
-
-
-def _access(child: TableDescriptor, column_ids: Sequence[int]) -> tuple[TableRows, tuple[int, ...]] | None:
-    """Return the child's index whose key begins with most of some columns, and the positions of these columns in the list."""
-    best: tuple[TableRows, tuple[int, ...]] | None = None
-    for index in (child.primary, *child.indexes):
-        if index.state is not IndexState.PUBLIC or index.predicate is not None or index.buckets or index.method:
-            continue
-        rows = rows_of(child) if index is child.primary else rows_of(index_table(child, index))
-        order: list[int] = []
-        for part in index.columns:
-            if part.column_id not in column_ids:
-                break
-            order.append(column_ids.index(part.column_id))
-        if order and (best is None or len(order) > len(best[1])):
-            best = rows, tuple(order)
-    return best
 
 
 class RemovedKey(msgspec.Struct, frozen=True):
@@ -318,38 +263,33 @@ class TableReferences:
             if keys or news is None or is_move:
                 changed.removed.setdefault(reference, {}).update(keys)
 
-    async def note_columns(
-        self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None, positions: Collection[int], changed: ChangedKeys
-    ) -> None:
-        """Note the keys that Arrow rows newly refer to, and those that they lose.  positions: of the columns that may differ."""
-        for reference in self.parents:
-            if news is not None and (olds is None or not set(positions).isdisjoint(reference.child_positions)):
-                rows = only_columns(news, {*reference.child_positions, *self._rows.key_positions})
-                await self._note_added(
-                    reference, rows if olds is None else rows.filter(differing(olds, news, reference.child_positions)), changed
-                )
-        if olds is None:
-            return
+    async def note_referred(self, reference: Reference, olds: pa.RecordBatch | None, news: pa.RecordBatch, changed: ChangedKeys) -> bool:
+        """Note the keys that Arrow rows newly refer to by a foreign key.  Return whether there are any."""
+        positions = reference.child_positions
+        rows = only_columns(news, {*positions, *self._rows.key_positions})
+        rows = rows if olds is None else rows.filter(differing(olds, news, positions))
+        rows = rows.take(first_of_each([rows.column(position) for position in positions]))
+        is_whole = reduce(pc.and_, [rows.column(position).is_valid() for position in positions])
+        if reference.is_alike:
+            if is_whole.true_count:
+                changed.added_rows.append((reference, rows.filter(is_whole)))
+            rows = rows.filter(pc.invert(is_whole)) if reference.foreign_key.is_full else rows[:0]
+        await note_added(reference, rows, changed.added)
+        return bool(is_whole.true_count)
+
+    def note_removed_rows(self, olds: pa.RecordBatch, news: pa.RecordBatch | None, positions: Set[int], changed: ChangedKeys) -> None:
+        """Note the keys that Arrow rows lose.  positions: of the columns that may differ."""
         changed.has_unknown_children |= self._has_unknown_children
         for reference in self._children:
             referenced = reference.parent_positions
             if news is None:
                 removed = RemovedRows(only_columns(olds, referenced), None)
-            elif not set(positions).isdisjoint(referenced) and (moves := differing(olds, news, referenced)).true_count:
+            elif not positions.isdisjoint(referenced) and (moves := differing(olds, news, referenced)).true_count:
                 removed = RemovedRows(only_columns(olds, referenced).filter(moves), only_columns(news, referenced).filter(moves))
             else:
                 continue
             changed.removed.setdefault(reference, {})
             changed.removed_rows.setdefault(reference, []).append(removed)
-
-    async def _note_added(self, reference: Reference, rows: pa.RecordBatch, changed: ChangedKeys) -> None:
-        rows = rows.take(first_of_each([rows.column(position) for position in reference.child_positions]))
-        if reference.is_alike:
-            is_whole = reduce(pc.and_, [rows.column(position).is_valid() for position in reference.child_positions])
-            if is_whole.true_count:
-                changed.added_rows.append((reference, rows.filter(is_whole)))
-            rows = rows.filter(pc.invert(is_whole)) if reference.foreign_key.is_full else rows[:0]
-        await note_added(reference, rows, changed.added)
 
 
 async def note_added(reference: Reference, rows: pa.RecordBatch, added: dict[tuple[Reference, bytes], Row]) -> None:

@@ -1,37 +1,27 @@
-"""Writes the rows of a table: each row, and its entry in every index, from the old and the new row.
+"""The keys that the rows of a table have: each row, and its entry in every index.
 
-    old and new rows ─▶ generated code of each index ─▶ `KeyChanges` ─▶ `TableWriter.store`: lock ▸ check unique keys ▸ the buffer
-
-A statement checks unique indexes over all its rows: `UPDATE t SET id = id + 1` works.  Outside a transaction block, the commit
-checks that new keys are new.  Within one, the keys are read first, because the block goes on after the statement.  Below
-SERIALIZABLE, these keys and removed ones are also locked, so that a second writer of a key waits for the outcome of the first.  Keys that
-cannot exist are left to the commit in a block too: a hidden row id, and a key that refers to a parent which the transaction has created.
+    old and new row ─▶ generated code of each index ─▶ the keys to write, and the unique keys that the row claims and frees
 
 Invariants:
 - After every commit, each index that is at least WRITE_ONLY has exactly the entries of each row that was written since it became so, and
   none for a deleted row or an old value.
-- Two rows that claim the same unique key raise 23505.
 - If unique keys may change, the order of the rows does not matter: a key that one row frees and another takes is written, not deleted.
 
-Not here: the other steps of a write (`dsdb.sql.execute.writes`), and writes of Arrow columns (`bulk_changes` there).
+Not here: the checks of unique keys, and the other steps of a write (`dsdb.sql.execute.writes`).
 """
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from itertools import chain
-from typing import Protocol, TypeAlias
+from typing import TypeAlias
 
-import msgspec
 import pyarrow as pa
-import trio
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
-from dsdb.sql.ports.transactions import LockStrength, Transaction
-from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.index_table import index_table
-from dsdb.sql.table.references import ChangedKeys, Reference, TableReferences
-from dsdb.sql.table.skipped_rows import check_not_missed
+from dsdb.sql.table.references import TableReferences
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.table.violations import unique_violation
 from dsdb.storage.datum import Datum, Kind
@@ -48,58 +38,14 @@ _PLAIN_KINDS = frozenset(Kind) - {Kind.FLOAT, Kind.DECIMAL, Kind.ARRAY, Kind.ROW
 """Kinds whose equal values are stored alike, unlike 1.0 and 1.00, or 0.0 and -0.0."""
 
 
-class WritingStatement(Protocol):
-    """The statement that writes."""
-
-    @property
-    def txn(self) -> Transaction:
-        """Its transaction."""
-
-    @property
-    def is_in_block(self) -> bool:
-        """Whether the transaction goes on after the statement."""
-
-    @property
-    def changed_keys(self) -> ChangedKeys:
-        """Its changes that concern foreign keys."""
-
-    @property
-    def is_weak(self) -> bool:
-        """Whether its level is below SERIALIZABLE."""
-
-    def get_unique(self, keys: Sequence[bytes], strength: LockStrength = ...) -> Awaitable[list[bytes | None]]:
-        """Read keys of unique indexes.  Below SERIALIZABLE, lock them first."""
-
-    def flush(self) -> Awaitable[None]:
-        """Store the buffered writes as intents."""
-
-
-class KeyChanges(msgspec.Struct, eq=False):
-    """The writes for some rows, which the transaction does not have yet."""
-
-    writes: dict[bytes, bytes | None] = {}
-    """The new value of each key; None deletes it."""
-    size_bytes: int = 0
-    """Of the new rows among them."""
-    claimed: "dict[bytes, tuple[IndexEntries, Row, Row | None]]" = {}
-    """The new unique keys, each with its index, its entry, and its row if that is inserted."""
-    freed: dict[bytes, tuple[bytes, ...]] = {}
-    """The old unique keys, each with the keys to lock for it below SERIALIZABLE: foreign keys share them, and inserts wait for them."""
-    referred: dict[tuple[Reference, bytes], Row] = {}
-    """For `ChangedKeys.added`."""
-    updated: list[Row] = []
-    deleted: list[Row] = []
-    """The old rows."""
-
-
 class IndexEntries:
     """The entries of one index, computed from the rows of its table.
 
     expressions: compiled, in the order of the descriptor's; predicate: compiled WHERE of a partial index; operands: positions of the
     columns that these read.
 
-    The methods `emit_…` write the statements that put a row's entries into `pending`, a `KeyChanges`.  These read the variables `old` and
-    `row`, which have the old and the new row.
+    The methods `emit_…` write the statements that put a row's entries into the dictionaries `writes`, `writing.claimed` and
+    `writing.freed`.  These read the variables `old` and `row`, which have the old and the new row.
     """
 
     extra_width = 0
@@ -183,9 +129,12 @@ class IndexEntries:
                 self._emit_replacement(source, moves_keys=moves_keys)
         if self.is_primary:
             with source.block("else") if moving else nullcontext():
-                source.line(
-                    f"pending.writes[{source.bind(self.rows.key, 'key')}(old)] = value = {source.bind(self.rows.value, 'value')}(row)"
-                )
+                source.line(f"writes[{source.bind(self.rows.key, 'key')}(old)] = value = {source.bind(self.rows.value, 'value')}(row)")
+
+    def emit_conflicting(self, source: Source) -> None:
+        """Add the key of a row to the dictionary `keys`, with this index, if it conflicts with an equal one."""
+        with self._each_entry(source, "row"), self._if_checked(source):
+            source.line(f"keys[{source.bind(self.rows.key, 'key')}(entry)] = {source.bind(self, 'index')}")
 
     def _differs(self, source: Source, position: int) -> str:
         at = source.bind(position, "at")
@@ -202,7 +151,7 @@ class IndexEntries:
             with self._each_entry(source, "row"):
                 self._emit_addition(source)
                 if self.is_unique:
-                    source.line("if key == old_key: pending.freed[key] = ()")
+                    source.line("if key == old_key: writing.freed[key] = ()")
 
     def _each_entry(self, source: Source, row: str) -> AbstractContextManager[None]:
         """Begin the statements for each `entry` of a row."""
@@ -217,19 +166,19 @@ class IndexEntries:
     def _emit_removal(self, source: Source, locked: str, *, moves_keys: bool) -> None:
         source.line(f"old_key = {source.bind(self.rows.key, 'key')}(entry)")
         # If keys move, an earlier row may have taken this one.  If not, an earlier run of a batch may have given it to this very row.
-        source.line("pending.writes.setdefault(old_key, None)" if moves_keys else "pending.writes[old_key] = None")
+        source.line("writes.setdefault(old_key, None)" if moves_keys else "writes[old_key] = None")
         if self.is_unique:
             with self._if_checked(source):
-                source.line(f"pending.freed[old_key] = {locked}")
+                source.line(f"writing.freed[old_key] = {locked}")
 
     def _emit_addition(self, source: Source, inserted: str = "None") -> None:
         source.line(f"key = {source.bind(self.rows.key, 'key')}(entry)")
         if self.is_unique:
             with self._if_checked(source):
                 index = source.bind(self, "index")
-                source.line(f"if key in pending.claimed: raise {index}.duplicate(entry)")
-                source.line(f"pending.claimed[key] = {index}, entry, {inserted}")
-        source.line(f"pending.writes[key] = value = {source.bind(self.rows.value, 'value')}(entry)")
+                source.line(f"if key in writing.claimed: raise {index}.duplicate(entry)")
+                source.line(f"writing.claimed[key] = {index}, entry, {inserted}")
+        source.line(f"writes[key] = value = {source.bind(self.rows.value, 'value')}(entry)")
 
     def duplicate(self, entry: Row) -> Exception:
         """Return the error for an entry whose key another row has."""
@@ -286,7 +235,7 @@ def _primary_entries(table: TableDescriptor) -> IndexEntries:
 
 
 class TableWriter:
-    """Writes rows of one table."""
+    """The indexes and foreign keys that a write to a table maintains."""
 
     def __init__(self, table: TableDescriptor, secondary: Sequence[IndexEntries] = (), references: TableReferences | None = None) -> None:
         """secondary: of all indexes that are not ABSENT."""
@@ -296,9 +245,9 @@ class TableWriter:
         self.secondary = tuple(secondary)
         self.references = references
         unique = [index for index in (self.primary, *self.secondary) if index.is_unique]
-        self._hides_values = any(index.rows.hides_values for index in unique)
+        self.hides_values = any(index.rows.hides_values for index in unique)
         """Whether new unique keys are read first, because a commit that finds a duplicate knows only its key."""
-        self._parents_in = {index: () if references is None or self._hides_values else references.within(index.index) for index in unique}
+        self._parents_in = {index: () if references is None or self.hides_values else references.within(index.index) for index in unique}
         """The foreign keys that are a part of each unique index's key."""
         self._has_row_id = any(column.hidden and column.identity is not None for column in self.rows.key_columns())
         self._unique_positions = frozenset(self.rows.key_positions).union(*[index.inputs for index in secondary if index.index.unique])
@@ -308,63 +257,7 @@ class TableWriter:
         """Tell whether a change of the columns at some positions can change unique keys, so that all rows must be stored together."""
         return not self._unique_positions.isdisjoint(positions)
 
-    async def store(
-        self, changes: KeyChanges, statement: WritingStatement, seen: set[bytes] | None, known: Collection[IndexEntries] = ()
-    ) -> None:
-        """Check changes against the rows that remain, and write them.  Raises UniqueViolationError.
-
-        seen: the unique keys that the statement has inserted without reading them.  None: read such keys as in a block, so that a
-        concurrent insert of one is a conflict, and no duplicate.  known: indexes in which it has found the inserted keys absent.
-        """
-        txn = statement.txn
-        if changes.freed and (locked := set(chain.from_iterable(changes.freed.values()))) and statement.is_weak:
-            keys = sorted(locked)
-            for begin in range(0, len(keys), CHECKED_KEYS_MAX):
-                await statement.get_unique(keys[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
-        # All keys are read before any is written, because a read would also find these writes.
-        unread = await self._check_claims(changes, statement, seen, known) if changes.claimed else ()
-        writes = iter(changes.writes.items())
-        while txn.write(writes, unread):
-            if txn.is_full:
-                await statement.flush()
-            await trio.lowlevel.checkpoint()
-        if txn.is_full:
-            await statement.flush()
-        if changes.referred:
-            added = statement.changed_keys.added
-            for referred, row in changes.referred.items():
-                added.setdefault(referred, row)
-
-    async def _check_claims(
-        self, changes: KeyChanges, statement: WritingStatement, seen: set[bytes] | None, known: Collection[IndexEntries]
-    ) -> Collection[bytes]:
-        """Check that the claimed keys are free.  Return those that the commit must check.  The reads of the others are recorded."""
-        txn, unread, read = statement.txn, set[bytes](), list[bytes]()
-        seen = None if statement.is_in_block or self._hides_values else seen
-        for number, (key, (index, entry, inserted)) in enumerate(changes.claimed.items(), 1):
-            if not number % SLICE_ROWS_MAX:
-                await trio.lowlevel.checkpoint()
-            if key in changes.freed or (inserted is not None and index in known):
-                continue
-            if inserted is not None and seen is not None:
-                if key in seen:
-                    raise index.duplicate(entry)
-                seen.add(key)
-                unread.add(key)
-            elif inserted is not None and self._is_new(index, inserted, txn) and key not in txn.buffered_writes:
-                unread.add(key)
-            else:
-                read.append(key)
-        for begin in range(0, len(read), CHECKED_KEYS_MAX):
-            some = read[begin : begin + CHECKED_KEYS_MAX]
-            for key, stored in zip(some, await statement.get_unique(some)):
-                if stored is not None:
-                    await check_not_missed([key], txn)
-                    index, entry, _ = changes.claimed[key]
-                    raise index.duplicate(entry)
-        return unread
-
-    def _is_new(self, index: IndexEntries, row: Row, txn: Transaction) -> bool:
+    def is_new(self, index: IndexEntries, row: Row, txn: Transaction) -> bool:
         """Tell whether no stored row can have a row's key in a unique index, unless foreign keys were switched off."""
         if index.is_primary and self._has_row_id:
             return not txn.has_flushed

@@ -56,6 +56,7 @@ class RowLayout(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
 _REFUSALS = (TypeError, ValueError, AttributeError, LookupError, ArithmeticError, struct.error)
 """Exceptions that an encoder's expressions raise for a value that does not fit its column."""
+_NEXT_LINE = "\n" + " " * 12
 
 
 class RowCodec:
@@ -239,53 +240,42 @@ def _raise_again(values: Sequence[Datum]) -> NoReturn:
 
 
 def _compile_encoder(shape: HeadShape) -> Callable[..., Callable[[Sequence[Datum]], bytes]]:
-    """Compile `RowCodec.encoder`: one struct pack of the head, and the tail.
-
-    It has two branches: one for rows without NULL, and one with `0 if v is None else` before each expression.
-    """
-    scope = {**ENCODER_SCOPE, **_array_functions(shape, array_encoder), "pack": shape.struct.pack, "refusals": _REFUSALS}
-    plain, nullable = ("; ".join(_encoder_body(shape, nulls)) for nulls in (False, True))
-    names = "".join(f"v{position}, " for position in range(len(shape.columns)))
-    # `None not in values` would be slow, because it compares decimals.
-    complete = " and ".join(f"v{position} is not None" for position in range(len(shape.columns))) or "True"
+    """Compile `RowCodec.encoder`: a test for NULL and an expression for each column, one struct pack of the head, and the tail."""
+    lines, fixed, ends, tail = list[str](), list[str](), list[str](), list[str]()
+    for position, column in enumerate(shape.columns):
+        name = f"v{position}"
+        if shape.is_fixed(position):
+            terms, zero = fixed_terms(column, name), 'b""' if shape.letters[position].endswith("s") else "0"
+            fixed += (items := [name] if len(terms) == 1 else [f"{name}_{at}" for at in range(len(terms))])
+        else:
+            terms, zero = [f"array{position}({name})" if column.element is not None else tail_term(column, name)], 'b""'
+            tail += (items := [name])
+            ends.append(f"(end := {'end + ' if ends else ''}len({name}))")
+        lines.append(f"if {name} is None: nulls += {1 << position}; {' = '.join(items)} = {zero}")
+        lines += [] if terms == items else [f"else: {', '.join(items)} = {', '.join(terms)}"]
+    head = f"pack({', '.join([str(shape.layout_id), f'nulls.to_bytes({shape.bitmap_bytes}, little)', *fixed, *ends])})"
+    lines.append(f"value = {' + '.join([head, *tail])}")
     source = f"""
 def encoder(refuse_row, bytes_max):
     def encode(values):
+        nulls = 0
         try:
-            ({names}) = values
-            if {complete}:
-                {plain}
-            else:
-                {nullable}
+            [{", ".join([f"v{position}" for position in range(len(shape.columns))])}] = values
+            {_NEXT_LINE.join(lines)}
         except refusals:
             return refuse_row(values)
         return value if len(value) <= bytes_max else refuse_row(values)
     return encode
 """
+    scope = {
+        **ENCODER_SCOPE,
+        **_array_functions(shape, array_encoder),
+        "pack": shape.struct.pack,
+        "refusals": _REFUSALS,
+        "little": "little",
+    }
     exec(source, scope)
     return cast(Callable[..., Callable[[Sequence[Datum]], bytes]], scope["encoder"])
-
-
-def _encoder_body(shape: HeadShape, nullable: bool) -> list[str]:
-    lines, fixed, ends, tail = [], list[str](), list[str](), list[str]()
-    for position, column in enumerate(shape.columns):
-        name = f"v{position}"
-        if shape.is_fixed(position):
-            zero = 'b""' if shape.letters[position].endswith("s") else "0"
-            fixed += [f"{zero} if {name} is None else {term}" if nullable else term for term in fixed_terms(column, name)]
-            continue
-        term = f"array{position}({name})" if column.element is not None else tail_term(column, name)
-        lines.append(f't{position} = b"" if {name} is None else {term}' if nullable else f"t{position} = {term}")
-        lines.append(f"e{position} = {ends[-1] + ' + ' if ends else ''}len(t{position})")
-        ends.append(f"e{position}")
-        tail.append(f"t{position}")
-    if nullable:
-        bits = " | ".join(f"({1 << position} if v{position} is None else 0)" for position in range(len(shape.columns))) or "0"
-        nulls = f"({bits}).to_bytes({shape.bitmap_bytes}, 'little')"
-    else:
-        nulls = repr(bytes(shape.bitmap_bytes))
-    head = f"pack({', '.join([str(shape.layout_id), nulls, *fixed, *ends])})"
-    return [*lines, f"value = {' + '.join([head, *tail])}"]
 
 
 # ---- Compiled decoders ------------------------------------------------------------------------------------------------------------

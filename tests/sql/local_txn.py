@@ -286,6 +286,13 @@ class LocalTransaction:
             rows.reverse()
         return rows[:limit]
 
+    @property
+    def newest(self):
+        return self
+
+    def has_written_row(self, key: bytes) -> bool:
+        return self.writes.get(key) is not None
+
     def has_created(self, key: bytes) -> bool:
         return key in self.writes and not mvcc.newest(self.store.engine, key).ts
 

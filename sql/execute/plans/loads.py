@@ -26,7 +26,6 @@ from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
 from dsdb.sql.execute.writes.column_casts import BatchConverter, of_row
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
-from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.rows.staged_import import NUMBER, staged_table
@@ -78,7 +77,7 @@ class Loading:
     def __init__(self, load: Load, execution: Execution, *, are_new: bool = True) -> None:
         compiled, steps = load.compiled(execution)
         self._columns, self._execution = compiled.columns, execution
-        self._writing = Writing(compiled.write.writer, compiled.triggers, begin_run(execution), execution)
+        self._writing = compiled.begin(begin_run(execution))
         self._writing.is_counted = are_new
         self._propose, self._rest = steps.cut(Phase.COMPLETE)
         self._check, self._store = self._rest.cut(Phase.STORE)

@@ -27,7 +27,6 @@ from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
-from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.tree.writes import access_by_keys
@@ -74,7 +73,7 @@ class PointRuns:
         else:
             stored.update(zip(keys, await execution.get_for_update(keys, deletes=self._deletes)))
         txn, done, count = execution.txn, 0, 0
-        writing = Writing(self._compiled.write.writer, None, begin_run(execution), execution, self._compiled.positions)
+        writing = self._compiled.begin(begin_run(execution))
         while done < len(runs):
             await trio.lowlevel.checkpoint()
             mark, execution.queue = txn.savepoint(), None

@@ -10,8 +10,8 @@ from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.execute.operators.run import ALL, begin_run, collect
 from dsdb.sql.execute.plans.point_runs import PointRuns, point_runs
 from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.execute.writes.mutate import ROW_COUNT
 from dsdb.sql.execute.writes.source_rows import SENT_ROWS
-from dsdb.sql.execute.writes.writing import writes_of
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 
@@ -41,7 +41,7 @@ class WritePlan(QueryPlan):
             await self.fetch_values(execution)
         tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
         rows = await (collect(tree.whole, run) if tree.short is None else tree.short(run, ALL))
-        count = len(rows) if self.write is None else writes_of(run).row_count
+        count = len(rows) if self.write is None else run.shared.get(ROW_COUNT, 0)
         if not self._is_returning:
             return Result(f"{self.command} {count}", row_count=count)
         return Result(f"{self.command} {count}", columns=self.columns, rows=rows if self.columns else [()] * count, row_count=count)
@@ -53,4 +53,5 @@ class WritePlan(QueryPlan):
         tree, run = await self.tree(execution), begin_run(execution)
         run.shared[SENT_ROWS] = rows
         await (collect(tree.whole, run) if tree.short is None else tree.short(run, ALL))
-        return writes_of(run).row_count
+        count: int = run.shared.get(ROW_COUNT, 0)
+        return count

@@ -1,4 +1,4 @@
-"""Writes many changed rows of a table as Arrow columns: what `TableWriter` does for few.
+"""Writes many changed rows of a table as Arrow columns: what `Writing.store` does for few.
 
     (olds, news) ─▶ for each index: the entries that go, come, or get new values ─▶ `BlockIngest` ─▶ blocks
                                                                                                     └ left out ─▶ single intents
@@ -10,9 +10,10 @@ Invariants:
 Not here: the other steps of a write (`steps`).
 """
 
-from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Container, Iterator, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from functools import partial
+from itertools import compress
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -26,7 +27,7 @@ from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.column_changes import differing, only_columns
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import TableRows
-from dsdb.sql.table.writer import IndexEntries, TableWriter, WritingStatement
+from dsdb.sql.table.writer import IndexEntries, TableWriter
 from dsdb.storage.columnar.blocks.provisional import RowAction
 
 SLICE_ROWS = 2_048
@@ -49,35 +50,28 @@ def batches_of(rows: pa.Table) -> Iterator[pa.RecordBatch]:
 
 @asynccontextmanager
 async def open_changes(
-    writer: TableWriter,
-    execution: Execution,
-    positions: Collection[int] = (),
-    *,
-    deletes: bool = False,
-    statement: WritingStatement | None = None,
-    reads_first: bool = False,
+    writer: TableWriter, execution: Execution, positions: Collection[int] = (), deletes: bool = False, reads_first: bool = False
 ) -> AsyncIterator["TableChanges"]:
     """Change rows in the statement's transaction.  At the end all are stored, so that only the commit is missing.
 
-    positions: of the columns that updates may change; deletes: rows may be deleted; statement: needed under a `Snapshot`; reads_first: a
-    new key that no block takes is read, so that a concurrent insert of it is a conflict, and no duplicate.
+    positions: of the columns that updates may change; deletes: rows may be deleted; reads_first: a new key that no block takes is
+    read, so that a concurrent insert of it is a conflict, and no duplicate.
     """
-    statement = statement or execution
     async with AsyncExitStack() as opened:
         indexes = []
         for index in (writer.primary, *writer.secondary):
             ingest = open_blocks(
                 index.rows,
-                statement.txn.block_writer(index.rows.layout),
-                partial(_write_singles, index, execution, statement, reads_first),
-                statement.flush,
+                execution.txn.block_writer(index.rows.layout),
+                partial(_write_singles, index, execution, reads_first),
+                execution.flush,
                 execution.services.engine.spill_directory,
                 times_gathered=1 if index.is_primary else bulk_limits.ENTRIES_GATHERED,
                 is_unique=index.is_unique,
                 deletes=deletes or bool(index.moved_by(positions)),
             )
             indexes.append(_IndexChanges(index, await opened.enter_async_context(ingest), positions))
-        yield TableChanges(writer.table.table_id, indexes, execution, had_flushed=statement.txn.has_flushed)
+        yield TableChanges(writer.table.table_id, indexes, execution, had_flushed=execution.txn.has_flushed)
         for each in indexes:
             await each.ingest.finish()
 
@@ -157,35 +151,39 @@ class _IndexChanges:
                 await self.ingest.write(entries, action)
 
 
-async def _write_singles(index: IndexEntries, execution: Execution, statement: WritingStatement, reads_first: bool, rows: Ordered) -> None:
+async def _write_singles(index: IndexEntries, execution: Execution, reads_first: bool, rows: Ordered) -> None:
     """Write changes through the transaction's buffer.  Flush it, so that a duplicate key is found now and not at the commit."""
-    txn = statement.txn
     for begin in range(0, len(rows.keys), SLICE_ROWS):
         part = rows.part(begin, min(begin + SLICE_ROWS, len(rows.keys)))
         is_checked = not index.is_unique
         if not is_checked and (reads_first or _must_read_keys(index.rows, execution)):
-            await _check_absent(index.rows, part, statement)
+            await _check_absent(index.rows, part, execution)
             is_checked = True
         values = [b""] * len(part.keys) if part.are_all(RowAction.DELETE) else values_of(index.rows, part.batch())
-        for key, value, action in zip(part.keys, values, part.actions.tolist()):
-            if action == RowAction.DELETE:
-                txn.delete(key)
-            elif action == RowAction.PUT or is_checked:
-                txn.put(key, value)
-            else:
-                txn.insert(key, value)
-            if txn.is_full:
-                await statement.flush()
+        is_deleted, is_inserted = (part.actions == RowAction.DELETE).tolist(), (part.actions == RowAction.INSERT).tolist()
+        writes = zip(part.keys, [None if deletes else value for deletes, value in zip(is_deleted, values)])
+        await write_keys(writes, () if is_checked else set(compress(part.keys, is_inserted)), execution)
         await trio.lowlevel.checkpoint()
-    await statement.flush()
+    await execution.flush()
 
 
-async def _check_absent(index: TableRows, rows: Ordered, statement: WritingStatement) -> None:
+async def write_keys(writes: Iterator[tuple[bytes, bytes | None]], new: Container[bytes], execution: Execution) -> None:
+    """Do what `Transaction.write` does for any number of keys, and flush whenever that is due."""
+    txn = execution.txn
+    while txn.write(writes, new):
+        if txn.is_full:
+            await execution.flush()
+        await trio.lowlevel.checkpoint()
+    if txn.is_full:
+        await execution.flush()
+
+
+async def _check_absent(index: TableRows, rows: Ordered, execution: Execution) -> None:
     """Raise UniqueViolationError if an inserted key exists."""
     places = [at for at, action in enumerate(rows.actions.tolist()) if action == RowAction.INSERT]
-    for at, value in zip(places, await statement.get_unique([rows.keys[at] for at in places]) if places else ()):
+    for at, value in zip(places, await execution.get_unique([rows.keys[at] for at in places]) if places else ()):
         if value is not None:
-            await check_not_missed([rows.keys[at]], statement.txn)
+            await check_not_missed([rows.keys[at]], execution.txn)
             raise duplicate(index, rows.columns, at)
 
 

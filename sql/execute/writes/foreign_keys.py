@@ -18,10 +18,9 @@ Invariants:
 - After SKIP LOCKED, a serializable transaction too waits for a referring row before it reports it.
 """
 
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from contextlib import aclosing
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import chain, compress
+from itertools import compress
 from operator import itemgetter, not_
 
 import pyarrow as pa
@@ -31,78 +30,53 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_key_action
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_rows import read_version
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
+from dsdb.sql.catalog.descriptors import ForeignKeyAction, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE
-from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.late_writes import LateWrites
 from dsdb.sql.execute.writes.many_references import RemovedJoin, is_worth_a_join, single_keys
-from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
+from dsdb.sql.execute.writes.referring_rows import KEYS_READ_MAX, referring_rows
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.sql.locks.lock_rows import Lock, table_lock
-from dsdb.sql.ports.stages import LeafStage
-from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, LockStrength, SpanScan, StatementRetryError, Transaction
-from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
-from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
-from dsdb.sql.session.context.counts import ScanCounter
-from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
-from dsdb.sql.session.state.trigger_queue import Constraint, StatementQueue
+from dsdb.sql.locks.lock_rows import table_lock
+from dsdb.sql.ports.transactions import DeadlineExceededError, LockStrength, Transaction
+from dsdb.sql.resources.slices import slices
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.table.column_changes import table_batch
-from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added, reference_of_key
+from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, note_added, reference_of_key
 from dsdb.sql.table.skipped_rows import check_not_missed
-from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
+from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
-from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.row_arrow import datums_to_arrow
-from dsdb.storage.errors import ValueRangeError
-from dsdb.storage.keys import Span, joined_spans, key_after
+from dsdb.storage.keys import Span, key_after
 
-SPANS_SCANNED_MAX = 128
-"""Up to this many spans are read by the transaction itself.  More, and those with many rows, are read by a stage."""
-CHILDREN_LOCKED_MAX = 64
-"""A serializable action locks up to this many rows before it changes them."""
 PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 """Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
-KEYS_READ_MAX = 4_096
-"""Keys that are read together."""
 
 
-async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, execution: Execution) -> None:
+async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, execution: Execution) -> None:
     """Run the actions that a statement's changes ask for, and check its foreign keys, or add them to the deferred ones.
 
     Raises ForeignKeyViolationError, and the errors of statements on the children.
     """
-    added: dict[tuple[Reference, bytes], Row] = {}
-    changed = queue.keys
     if changed.has_unknown_children:
         await _check_catalog(execution)
-    added_rows: list[tuple[Reference, pa.RecordBatch]] = []
-    first = next(iter(changed.removed), None)
-    while changed.added or changed.removed or changed.added_rows:
-        new, lost, changed.added, changed.removed = changed.added, changed.removed, {}, {}
-        new_rows, lost_rows, changed.added_rows, changed.removed_rows = changed.added_rows, changed.removed_rows, [], {}
-        for reference, rows in new_rows:
-            _note_lock(reference.parent, execution)
-            if execution.session.defers(reference.foreign_key):
-                await note_added(reference, rows, new)
-            else:
-                added_rows.append((reference, rows))
-        targets: dict[Reference, dict[tuple[Reference, bytes], Row]] = {}
-        for (reference, key), row in new.items():
-            if reference not in targets:
-                _note_lock(reference.parent, execution)
-                targets[reference] = deferred.added if execution.session.defers(reference.foreign_key) else added
-            targets[reference][reference, key] = row
+    first = None
+    while changed.removed:
+        lost, lost_rows, changed.removed, changed.removed_rows = changed.removed, changed.removed_rows, {}, {}
         for reference, removed in lost.items():
-            _note_lock(reference.child, execution)
-            await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first or reference, execution)
-    for reference, rows in added_rows:
-        await note_added(reference, await _without_parents(reference, rows, execution), added)
+            first = first or reference
+            await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first, execution)
+    defers = execution.session.defers
+    for reference, rows in changed.added_rows:
+        rows = rows if defers(reference.foreign_key) else await _without_parents(reference, rows, execution)
+        await note_added(reference, rows, changed.added)
+    added: dict[tuple[Reference, bytes], Row] = {}
+    for referred, row in changed.added.items():
+        (deferred.added if defers(referred[0].foreign_key) else added)[referred] = row
     if added:
         await _check_present(added, execution)
 
@@ -116,6 +90,7 @@ async def _enforce_removed(
     execution: Execution,
 ) -> None:
     """Run the actions of a foreign key for keys that its parent has lost, or check that no row refers to them.  first: as for `_action`."""
+    execution.session.locks.of_transaction[referring_rows(reference).lock] = None
     if many:
         is_joined = not removed and is_worth_a_join(reference, many, execution)
         removed |= await single_keys(reference, await _after_join(reference, many, first, execution) if is_joined else many)
@@ -130,15 +105,6 @@ async def _enforce_removed(
                 deferred.removed.setdefault(reference, {}).update(keys)
             else:
                 await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
-
-
-def _note_lock(table: TableDescriptor, execution: Execution) -> None:
-    """Note the lock on a table that the checks read.  The statement takes it at its end."""
-    execution.session.locks.of_transaction[rows_of(table).memo(_shared_lock)] = None
-
-
-def _shared_lock(table: TableDescriptor) -> Lock:
-    return table_lock(table, LockMode.ROW_SHARE, is_implicit=True)
 
 
 async def _after_join(
@@ -172,24 +138,13 @@ async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits:
 
     They stay noted for COMMIT, because a rollback to a savepoint may remove what satisfies them now.
     """
-    added: dict[tuple[Reference, bytes], Row] = {}
-    altered: dict[tuple[int, str], None] = {}
-    for (reference, key), row in changed.added.items():
-        if waits(reference.foreign_key):
-            continue
-        if _is_present(reference, execution):
-            added[reference, key] = row
-        else:
-            altered[reference.child.table_id, reference.foreign_key.name] = None
+    references = dict.fromkeys([*map(itemgetter(0), changed.added), *changed.removed])
+    due = {each: _is_present(each, execution) for each in references if not waits(each.foreign_key)}
     for reference, removed in changed.removed.items():
-        if waits(reference.foreign_key):
-            continue
-        if _is_present(reference, execution):
+        if due.get(reference):
             await _check_unreferenced(reference, await _absent(reference, removed, execution), execution)
-        else:
-            altered[reference.child.table_id, reference.foreign_key.name] = None
-    await _check_present(added, execution)
-    for table_id, name in altered:
+    await _check_present({referred: row for referred, row in changed.added.items() if due.get(referred[0])}, execution)
+    for table_id, name in {(each.child.table_id, each.foreign_key.name): None for each, is_present in due.items() if not is_present}:
         await _check_all(execution.catalog.table_by_id(table_id), name, execution)
 
 
@@ -284,7 +239,7 @@ async def _is_referring(reference: Reference, key: bytes, row: Row, execution: E
     [stored] = await execution.txn.get([table.key(row)])
     if stored is not None and reference.key_in_child(table.decode(stored)) == key:
         return True
-    return bool(await _referencing(reference, {key: reference.child_values(row)}, execution, rows_max=1))
+    return bool(await referring_rows(reference).find({key}, [reference.child_values(row)], execution, rows_max=1))
 
 
 async def _absent(reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> dict[bytes, RemovedKey]:
@@ -298,7 +253,7 @@ async def _absent(reference: Reference, keys: Mapping[bytes, RemovedKey], execut
 
 
 async def _check_unreferenced(reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
-    found = await _referencing(reference, _values(reference, keys), execution, rows_max=1)
+    found = await referring_rows(reference).of_removed(keys, execution, rows_max=1)
     if found:
         if execution.txn.skipping_ts is not None:
             # It may have skipped this row, whose holder is deleting it.  The search is recorded, so a change of the row is a conflict.
@@ -310,10 +265,6 @@ async def _check_unreferenced(reference: Reference, keys: Mapping[bytes, Removed
         raise referenced_row(reference, keys[key].old)
 
 
-def _values(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> dict[bytes, Sequence[Datum]]:
-    return {key: reference.parent_values(removed.old) for key, removed in keys.items()}
-
-
 # ---- Actions ----
 
 
@@ -322,8 +273,7 @@ def _action(reference: Reference, first: Reference, execution: Execution, *, is_
 
     first: the foreign key with which the cascade has begun.  It keeps the actions of all levels, which may be many with the same key.
     """
-    known: LateWrites[_Action] = first.actions or LateWrites()
-    first.actions = known
+    known: LateWrites[_Action] = referring_rows(first).actions
     # The parameters of an action are those of its statement, whose last ones have the time.
     key = (reference.child.table_id, reference.foreign_key.name, reference.parent.table_id, is_deleted, len(execution.parameters))
     return known.get(key, execution, partial(_Action, reference, is_deleted=is_deleted))
@@ -344,9 +294,11 @@ class _Action:
     async def run(self, reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
         """Change the rows that refer to removed keys."""
         writing = await self._begin(execution)
-        olds = await _referencing(reference, _values(reference, keys), execution, strength=execution.write_strength(deletes=self._deletes))
-        for part in slices(olds, len(reference.child.columns)):
-            await self._steps.all_rows(part, part if self._deletes else [_with_new_key(reference, old, keys) for old in part], writing)
+        olds = await referring_rows(reference).of_removed(keys, execution, strength=execution.write_strength(deletes=self._deletes))
+        if self._deletes:
+            await self._steps.all_rows(olds, olds, writing)
+        for part in () if self._deletes else slices(olds, len(reference.child.columns)):
+            await self._steps.all_rows(part, [_with_new_key(reference, old, keys) for old in part], writing)
         await writing.finish()
 
     async def run_joined(self, join: RemovedJoin, execution: Execution) -> bool:
@@ -366,150 +318,10 @@ class _Action:
         execution.session.locks.of_transaction[self._lock] = None
         if compiled.triggers is not None:
             await compiled.triggers.begin(execution)
-        return Writing(compiled.write.writer, compiled.triggers, begin_run(execution), execution, compiled.positions, reads_first=True)
+        return compiled.begin(begin_run(execution), reads_first=True)
 
 
 def _with_new_key(reference: Reference, row: Row, keys: Mapping[bytes, RemovedKey]) -> Row:
     key = reference.key_in_child(row)
     assert key is not None, "it refers to a key"
     return row if (parent := keys[key].new) is None else (*row, *reference.parent_values(parent))
-
-
-# ---- Finding the rows that refer to keys ----
-
-
-async def _referencing(
-    reference: Reference,
-    keys: Mapping[bytes, Sequence[Datum]],
-    execution: Execution,
-    *,
-    rows_max: int | None = None,
-    strength: LockStrength = LockStrength.KEY_SHARE,
-) -> list[Row]:
-    """Return the newest rows of the child that refer to some keys, at most `rows_max`.
-
-    keys: with their values, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed.
-    """
-    if not keys:
-        return []
-    txn, changes = execution.txn, strength is not LockStrength.KEY_SHARE
-    if not execution.is_weak:
-        row_keys, stored = await _candidates(reference, keys, execution, rows_max)
-        if changes and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
-            stored = await execution.get_for_update(row_keys)
-        return await _referring_rows(reference, keys, row_keys, stored, txn, rows_max)
-    key_of, locked, mark = rows_of(reference.child).key, set[bytes](), txn.savepoint()
-    try:
-        for _ in range(SEARCHES_MAX):
-            # Under READ COMMITTED, a lock on a row that is newer than the statement's timestamp moves that timestamp.
-            read_ts = txn.read_ts if changes and txn.isolation is Isolation.READ_COMMITTED else None
-            with txn.checked():
-                row_keys, stored = await _candidates(reference, keys, execution, rows_max)
-                is_read_by_locks = read_ts is not None and reference.is_exact and not locked and 0 < len(row_keys) <= KEYS_READ_MAX
-                rows = [] if is_read_by_locks else await _referring_rows(reference, keys, row_keys, stored, txn, rows_max)
-            new = row_keys if is_read_by_locks else sorted(set(map(key_of, rows)) - locked)
-            if not new or (len(rows) > LOCKED_ROWS_MAX and not changes):
-                return rows
-            if len(new) > KEYS_READ_MAX and changes:
-                await execution.lock_many(in_parts(new), strength)
-            else:
-                for begin in range(0, len(new), KEYS_READ_MAX):
-                    stored = await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
-            if read_ts is not None and txn.read_ts == read_ts:
-                return await _referring_rows(reference, keys, new, stored, txn, rows_max) if is_read_by_locks else rows
-            # The holders of their locks may have changed these rows, so the commit must not check this search.
-            txn.rollback_to(mark)
-            locked.update(new)
-    finally:
-        txn.release(mark)
-    raise StatementRetryError("other transactions changed the referring rows too often")
-
-
-async def _candidates(
-    reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution, rows_max: int | None
-) -> tuple[list[bytes], list[bytes | None]]:
-    """Return the primary keys of the rows that may refer to some keys.  Also return these rows, if the search has read them."""
-    index = reference.child_rows
-    stored: list[bytes | None] = []
-    if index is None:
-        row_keys = await _scan_table(reference, keys, execution)
-    else:
-        spans = joined_spans(filter(None, map(reference.span, keys.values())))
-        row_keys, stored = await _scan_index(rows_of(reference.child), index, spans, execution, rows_max if reference.is_exact else None)
-    ScanCounter(reference.child, () if index is None else [index.table.primary]).note(execution, 1, len(row_keys))
-    return row_keys, stored
-
-
-async def _referring_rows(
-    reference: Reference,
-    keys: Container[object],
-    row_keys: Sequence[bytes],
-    stored: Sequence[bytes | None],
-    txn: Transaction,
-    rows_max: int | None,
-) -> list[Row]:
-    """Return those of some candidates that refer to some keys.  stored: their values; empty if they have yet to be read."""
-    decode, found = rows_of(reference.child).decode, list[Row]()
-    for begin in range(0, len(row_keys), KEYS_READ_MAX):
-        some = stored[begin : begin + KEYS_READ_MAX] or await txn.get(row_keys[begin : begin + KEYS_READ_MAX])
-        found += [row for row in map(decode, filter(None, some)) if reference.key_in_child(row) in keys]
-        if rows_max is not None and len(found) >= rows_max:
-            return found[:rows_max]
-        if len(some) > SLICE_ROWS_MAX:
-            await pause(some)
-    return found
-
-
-async def _scan_index(
-    table: TableRows, index: TableRows, spans: Sequence[Span], execution: Execution, limit: int | None
-) -> tuple[list[bytes], list[bytes | None]]:
-    """Do what `_candidates` does for some spans of an index of a table."""
-    positions = {column.column_id: position for position, column in enumerate(index.table.columns)}
-    key_positions = [positions[part.column_id] for part in table.table.primary.columns]
-    if len(spans) <= SPANS_SCANNED_MAX:
-        share = limit or KEYS_READ_MAX // max(len(spans), 1)
-        scanned = await execution.txn.scan_many([SpanScan(span, share) for span in spans])
-        if limit or share not in map(len, scanned):
-            pairs = list(chain.from_iterable(scanned))
-            if index.prefix == table.prefix:
-                return [key for key, _ in pairs], [value for _, value in pairs]
-            return list(map(table.key_of, map(picker(key_positions), [index.decode(value) for _, value in pairs]))), []
-    columns = [index.table.columns[position] for position in key_positions]
-    scan = index.scan(key_positions, [f"c{number}" for number in range(len(columns))], spans=tuple(spans), limit=limit)
-    found: list[bytes] = []
-    async with aclosing(execution.services.runner.run(LeafStage(scan=scan), execution.txn)) as batches:  # type: ignore[type-var]
-        async for batch in batches:
-            for part in slices(rows_of_batch(batch, [ResultColumn(column.name, column.type) for column in columns]), len(columns)):
-                found += map(table.key_of, part)
-                await pause(part)
-    return found, []
-
-
-async def _scan_table(reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution) -> list[bytes]:
-    """Return the primary keys of the rows of the child that may refer to some keys, without an index."""
-    table = rows_of(reference.child)
-    positions = [*reference.child_positions, *table.key_positions]
-    columns = [reference.child.columns[position] for position in positions]
-    width = len(reference.child_positions)
-    wanted = [_arrow_values(column, values) if reference.is_alike else None for column, values in zip(columns, zip(*keys.values()))]
-    scan = table.scan(positions, [f"c{number}" for number in range(len(columns))])
-    found: list[bytes] = []
-    async with aclosing(execution.services.runner.run(LeafStage(scan=scan), execution.txn)) as batches:  # type: ignore[type-var]
-        async for batch in batches:
-            for number, values in enumerate(wanted):
-                if values is not None:
-                    batch = batch.filter(pc.is_in(batch.column(number), value_set=values))
-            for part in slices(rows_of_batch(batch, [ResultColumn(column.name, column.type) for column in columns]), len(columns)):
-                found += [table.key_of(row[width:]) for row in part]
-                await pause(part)
-    return found
-
-
-def _arrow_values(column: ColumnDescriptor, values: Sequence[Datum]) -> pa.Array | None:
-    """Return values as Arrow compares them with a column; None if it cannot tell whether they are equal."""
-    if not is_exact(column.type):
-        return None
-    try:
-        return datums_to_arrow(layout_column(column.column_id, column.type), values)
-    except ValueRangeError:
-        return None

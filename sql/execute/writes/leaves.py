@@ -17,9 +17,9 @@ from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.late_writes import LateWrites
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
-from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.session.context.execution import Execution
@@ -31,8 +31,9 @@ class LeafSteps(Protocol):
     """The part of `CompiledWrite` that this module needs."""
 
     write: Write
-    triggers: TableTriggers | None
-    positions: frozenset[int]
+
+    def begin(self, run: Run, reads_first: bool = False) -> Writing:
+        """See `CompiledWrite.begin`."""
 
     def later_steps(self, action: Action, *, is_move: bool = False) -> WriteSteps:
         """See `CompiledWrite.later_steps`."""
@@ -75,9 +76,8 @@ class Leaf(Generic[_CompiledT]):
         """Return the leaf's part of a run."""
         part = whole.parts.get(self.table.table_id)
         if part is None:
-            compiled, reads_first = self.compiled, whole.reads_first or (whole.triggers is not None and whole.triggers.has_after)
-            part = Writing(compiled.write.writer, compiled.triggers, whole.run, whole.statement, compiled.positions, reads_first)
-            part.whole, part.is_counted, part.new_keys = whole, whole.is_counted, whole.new_keys
+            part = self.compiled.begin(whole.run, whole.reads_first)
+            part.whole, part.is_counted, part.new_keys, part.touched = whole, whole.is_counted, whole.new_keys, whole.touched
             whole.parts[self.table.table_id] = part
             # The statement takes these locks at its end, so that a change of the leaf alone waits for it.
             whole.run.execution.session.locks.of_transaction[table_lock(self.table, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None

@@ -16,6 +16,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.writes.referring_rows import referring_rows
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.execution import Execution
@@ -23,6 +24,7 @@ from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.references import Reference, RemovedKey, RemovedRows, is_exact
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.storage.encoding.row_arrow import array_to_datums
+from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
 
 SCANNED_ROWS_PER_KEY = 500
@@ -51,7 +53,7 @@ def is_worth_a_join(reference: Reference, removed: Sequence[RemovedRows], execut
     types = [reference.child.columns[position].type for position in reference.child_positions]
     if not all(map(is_exact, types)):
         return False
-    statistics = None if reference.child_rows is None else execution.services.statistics.of(reference.child)
+    statistics = None if referring_rows(reference).index is None else execution.services.statistics.of(reference.child)
     return statistics is None or statistics.rows <= count * SCANNED_ROWS_PER_KEY
 
 
@@ -104,15 +106,21 @@ class RemovedJoin:
 
     async def _index_span(self) -> tuple[TableRows, Span | None]:
         """Return the child's index to scan, and its span with all rows that refer to the keys."""
-        reference = self._reference
-        if reference.child_rows is None:
+        reference, search = self._reference, referring_rows(self._reference)
+        if search.index is None:
             return self._child, self._child.span
-        first = reference.leading_column
+        first = search.order[0]
         sql = f"SELECT min(old_{first}), max(old_{first}) FROM removed"
         bounds = await self._execution.services.engine.run(sql, {"removed": self._keys}, is_bounded=True)
         layout = rows_of(reference.parent).layout.columns[reference.parent_positions[first]]
         values = [array_to_datums(layout, bound.combine_chunks().cast(self._keys.column(first).type))[0] for bound in bounds.columns]
-        return reference.child_rows, None if None in values else reference.span_between(values)
+        if None in values:
+            return search.index, None
+        try:
+            spans = [search.index.key_codec.span_of_prefix([value], search.index.prefix) for value in values]
+        except ValueRangeError:
+            return search.index, search.index.span
+        return search.index, Span(min(span.start for span in spans), max(span.end for span in spans))
 
     async def _joined(self, index: TableRows, span: Span | None, positions: Sequence[int], keys: pa.Table, outputs: str) -> pa.Table | None:
         """Join a span of an index with the keys; None if no row matches.  positions: of the child's columns that `outputs` call c0, …"""

@@ -15,7 +15,7 @@ Invariants:
 - Below SERIALIZABLE, keys and rows are locked as by `on_conflict`, in key order.  So writers of the same keys wait for each other.
 """
 
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, closing
 from functools import reduce
 from itertools import compress
@@ -74,11 +74,8 @@ class ManyUpserts:
         self._make_update, self._store_update = (conflict.update or WriteSteps(())).cut(Phase.STORE)
         self._schema = arrow_schema([ResultColumn(f"c{at}", column.type) for at, column in enumerate(self._columns)])
 
-    async def write(self, found: pa.Table, give: Callable[[Sequence[Row]], object]) -> None:
-        """Write the rows of the source.  give: takes the rows for RETURNING, in their order.
-
-        Raises MovedKeyError, SqlErrors, PortError.
-        """
+    async def write(self, found: pa.Table) -> None:
+        """Write the rows of the source.  Raises MovedKeyError, SqlErrors, PortError."""
         spool = self._execution.services.engine.spool()
         with spool.part(self._schema) as part:
             for batch in batches_of(found):
@@ -89,13 +86,13 @@ class ManyUpserts:
         with spool.part(pa.schema([*self._schema, *self._schema, pa.field("number", pa.int64())])) as part:
             updates = _Updates(proposed, part)
             await (self._skip_conflicts(updates) if self._update is None else self._update_conflicts(updates))
-            await self._store(updates, give)
+            await self._store(updates)
 
     # ---- Locking ----
 
     async def _lock(self, proposed: pa.Table) -> None:
         """Lock the keys that will be inserted and the rows that will be updated, as they are at the resulting read timestamp."""
-        txn = self._writing.statement.txn
+        txn = self._execution.txn.newest
         for _ in range(SEARCHES_MAX):
             read_ts = await txn.read_timestamp()
             await lock_in_order(self._keys_to_lock(proposed), LockStrength.NO_KEY_UPDATE, self._execution)
@@ -108,7 +105,7 @@ class ManyUpserts:
         return self._update is not None and self._arbiters[0].is_primary
 
     async def _keys_to_lock(self, proposed: pa.Table) -> AsyncGenerator[list[bytes], None]:
-        txn, runner = self._writing.statement.txn, self._execution.services.runner
+        txn, runner = self._execution.txn.newest, self._execution.services.runner
         for arbiter in self._sought:
             async with aclosing(self._groups(proposed, arbiter)) as parts:
                 async for groups in parts:
@@ -138,8 +135,8 @@ class ManyUpserts:
 
     async def _existing(self, arbiter: IndexEntries, keys: list[bytes]) -> AsyncGenerator[StoredRows, None]:
         """Yield the rows that have some keys of an arbiter.  For DO NOTHING, only their places count."""
-        statement, runner = self._writing.statement, self._execution.services.runner
-        async with aclosing(stored_rows(arbiter.rows, keys, runner, statement.txn, keys_only=self._update is None)) as parts:
+        txn, runner = self._execution.txn.newest, self._execution.services.runner
+        async with aclosing(stored_rows(arbiter.rows, keys, runner, txn, keys_only=self._update is None)) as parts:
             if arbiter.is_primary or self._update is None:
                 async for stored in parts:
                     yield stored
@@ -147,7 +144,7 @@ class ManyUpserts:
             places = {key: place async for stored in parts for key, place in zip(arbiter.row_keys(stored.rows), stored.places.tolist())}
         row_keys = sorted(places)
         in_order = np.array([places[key] for key in row_keys], np.int64)
-        async with aclosing(stored_rows(self._rows, row_keys, runner, statement.txn)) as parts:
+        async with aclosing(stored_rows(self._rows, row_keys, runner, txn)) as parts:
             async for stored in parts:
                 yield StoredRows(in_order[stored.places], stored.rows)
 
@@ -230,7 +227,7 @@ class ManyUpserts:
 
     # ---- Writing ----
 
-    async def _store(self, updates: _Updates, give: Callable[[Sequence[Row]], object]) -> None:
+    async def _store(self, updates: _Updates) -> None:
         proposed, is_inserted, updated = updates.proposed, updates.is_inserted, updates.spool.table()
         write, width, returned = self._write, len(self._columns), HeldRows[Row]("the written rows need")
 
@@ -249,7 +246,7 @@ class ManyUpserts:
         if write.is_returning:
             order = np.argsort(np.concatenate([updated.column("number").to_numpy(), np.flatnonzero(is_inserted)]))
             for part in slices(range(len(order)), 1):
-                give([returned[at] for at in order[part.start : part.stop].tolist()])
+                self._writing.give_back([returned[at] for at in order[part.start : part.stop].tolist()])
                 await pause(part)
 
 

@@ -3,6 +3,13 @@
     source ─▶ choose each row's action ─▶ its steps, with ON CONFLICT between two of them ─▶ RETURNING
     (`source_rows`)                       (`steps`, `on_conflict`, `many_upserts`)
 
+All that follows from the statement is decided when it is compiled.  The code for an UPDATE of one row is:
+
+    writing = begin(run, reads_first)
+    rows = …                                       the code of the source
+    if rows: await write_rows(rows, rows, writing)
+    await writing.finish()
+
 Invariants:
 - A write reads all rows of its source before it writes the first, unless it `is_streamed`.  It writes all whatever its consumer wants.
 - A statement changes no row twice.  UPDATE and DELETE skip a row that comes again, also from another part of WITH; MERGE raises 21000.
@@ -11,11 +18,12 @@ Invariants:
   a trigger's statements must see them earlier.
 """
 
-from collections.abc import Sequence
-from contextlib import aclosing, closing
-from typing import NamedTuple
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import aclosing, closing, nullcontext
+from functools import partial
+from operator import itemgetter
+from typing import NamedTuple, TypeAlias
 
-import msgspec
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
@@ -32,49 +40,39 @@ from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
 from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
 from dsdb.sql.execute.writes.on_conflict import OnConflict
 from dsdb.sql.execute.writes.routed_conflicts import RoutedConflict
-from dsdb.sql.execute.writes.source_rows import SourceRows
+from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
 from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
-from dsdb.sql.execute.writes.writing import Writing, writes_of
+from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.plan.operators import Mutate
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
+from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.table_rows import Row
+from dsdb.storage.python_source import Source
 
+ROW_COUNT = object()
+"""In `Run.shared`: the number of rows that the statement itself has changed, without those of its WITH."""
+_TOUCHED = object()
+"""There too: `Writing.touched`, if the statement has several writes."""
 _NO_ACTION = -1
+
+_WriteSlice: TypeAlias = Callable[[Sequence[Row], Run, Writing], Awaitable[None]]
 
 
 class _Action(NamedTuple):
     command: str
     condition: Condition
     steps: WriteSteps
-    is_noted: bool
-    """Whether the statement may meet its rows again."""
-
-
-class _Mutating(Writing, eq=False):
-    """One run of the operator."""
-
-    returned: list[Row] = msgspec.field(default_factory=list)
-    held: list[Row] = msgspec.field(default_factory=list)
-    """Of a write that stores all its changes together: the rows of its source."""
-    proposed: list[Row] = msgspec.field(default_factory=list)
-    """Rows that ON CONFLICT has yet to decide on."""
-
-    def give_back(self, rows: Sequence[Row]) -> None:
-        """Keep rows for RETURNING.  Raises OutOfMemoryError."""
-        if len(rows) == 1 and not self.returned:
-            self.returned += rows
-        else:
-            self.returned = with_counted(self.returned, rows, "the written rows need")
 
 
 def write_mutate(mutate: Mutate, pipeline: Pipeline, flow: Flow) -> None:
-    """Write the call of a write, and the code that gives its rows if it has RETURNING."""
-    rows = pipeline.source.assign(f"await {pipeline.bind(_Mutation(mutate, pipeline.compile).run, 'mutate')}(run)", "rows")
-    pipeline.give(Batch(rows, mutate.columns), flow, is_short=not mutate.write.is_returning or mutate.source.estimate.is_single)
+    """Write the code of a write, and the code that gives its rows if it has RETURNING."""
+    writing = _Mutation(mutate, pipeline.compile).emit(pipeline)
+    rows = Batch(f"{writing}.returned", mutate.columns)
+    pipeline.give(rows, flow, is_short=not mutate.write.is_returning or mutate.source.estimate.is_single)
 
 
 def _leaves_rows_alone(mutate: Mutate) -> bool:
@@ -86,67 +84,102 @@ def _leaves_rows_alone(mutate: Mutate) -> bool:
 class _Mutation:
     def __init__(self, mutate: Mutate, compile_: Compiler) -> None:
         self._mutate, self._write = mutate, (write := mutate.write)
-        self._source = SourceRows(mutate, compile_, self._changing if _leaves_rows_alone(mutate) else None)
-        self._stream = compile_(mutate.source) if mutate.is_streamed else None
         compiled = CompiledWrite(write, mutate.scalars, compile_, shares_table=mutate.shares_table, calls_volatile=mutate.calls_volatile)
-        self._triggers, self._positions, self._columns = compiled.triggers, compiled.positions, compiled.columns
-        given = self._source.columns
-        may_meet = (write.may_repeat_rows or mutate.shares_table) and not write.table.is_view
-        self._actions = [
-            _Action(each.command, compiled.condition(each, given), compiled.steps(each, given), may_meet and each.command != INSERT)
-            for each in write.actions
-        ]
+        self._compiled, self._given = compiled, (given := tuple(map(ResultColumn, mutate.source.columns, mutate.source_types)))
+        self._actions = [_Action(each.command, compiled.condition(each, given), compiled.steps(each, given)) for each in write.actions]
         self._conflict: OnConflict | RoutedConflict | None = None
         if write.conflict is not None:
             insert = self._actions[0].steps
             self._conflict = OnConflict(mutate, compiled, insert) if compiled.leaves is None else RoutedConflict(compiled.leaves, insert)
         parts: list[WriteSteps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
         parts += [] if self._conflict is None else [self._conflict]
-        for steps in [action.steps for action in self._actions] if self._conflict is None else self._conflict.row_steps:
-            steps.compile()
-        self._has_columns = bool(given) and not write.returns_versions and all(part.has_columns for part in parts)
+        self._has_columns = bool(given) and not (write.returns_versions or is_in_memory(mutate)) and all(part.has_columns for part in parts)
         self._is_row_by_row = any(part.is_row_by_row for part in parts)
-        self._is_at_once = any(action.command == UPDATE for action in write.actions) and write.writer.moves_keys(self._positions)
+        self._is_at_once = any(action.command == UPDATE for action in write.actions) and write.writer.moves_keys(compiled.positions)
         self._only_inserts = write.command == INSERT and write.conflict is None
         self._width = len(write.names)
-        self._reads_first = mutate.has_siblings or not self._only_inserts
 
-    async def run(self, run: Run) -> list[Row]:
-        """Perform the write, and return the written rows if it has RETURNING."""
-        write, execution, statement = self._write, run.execution, writes_of(run)
-        writing = _Mutating(write.writer, self._triggers, run, statement, self._positions, self._reads_first)
-        if self._triggers is not None and self._triggers.before_statement:
-            await self._triggers.begin(execution)
-        if self._conflict is not None and execution.next_parameters:
-            await self._conflict.lock_ahead(execution)
-        if self._mutate.calls_volatile:
-            with writing.seen_by_functions():
-                await self._take_source(writing)
-        elif self._source.tuples is not None:
-            await self._by_rows(await self._source.tuples(run, ALL), writing)
+    def emit(self, pipeline: Pipeline) -> str:
+        """Write the code that performs the write.  Return the variable with its `Writing`."""
+        mutate, source, triggers, conflict = self._mutate, pipeline.source, self._compiled.triggers, self._conflict
+        reads_first = mutate.has_siblings or not self._only_inserts
+        writing = source.assign(f"{source.bind(self._compiled.begin, 'begin')}(run, {reads_first})", "writing")
+        if mutate.has_siblings:
+            source.line(f"{writing}.touched = run.shared.setdefault({source.bind(_TOUCHED, 'touched')}, {writing}.touched)")
+        if triggers is not None and triggers.before_statement:
+            source.line(f"await {source.bind(triggers.begin, 'fire')}(run.execution)")
+        if isinstance(conflict, OnConflict):
+            source.line(f"if run.execution.next_parameters: await {source.bind(conflict.lock_ahead, 'lock_ahead')}(run.execution)")
+        if is_in_memory(mutate) and mutate.source.estimate.is_single and not mutate.calls_volatile:
+            # One row needs no slices, and nothing reads after it is written.
+            pipeline.write(mutate.source, Flow(lambda batch: self._emit_actions(source, pipeline.rows(batch), writing), source.bind(ALL)))
         else:
-            await self._take_source(writing)
-        if writing.proposed or writing.new_keys:
-            await self._store(writing)
-        await writing.finish()
-        if write.is_statement:
-            statement.row_count = writing.count
-        return writing.returned
+            rows = SourceRows(mutate, pipeline.compile, self._changing if _leaves_rows_alone(mutate) else None)
+            with source.block(f"with {writing}.seen_by_functions()") if mutate.calls_volatile else nullcontext():
+                source.line(f"await {source.bind(partial(self._take_source, rows, self._slice_writer()), 'write_all')}({writing})")
+        if mutate.shares_table or conflict is not None:
+            source.line(f"await {source.bind(self._store, 'store')}({writing})")
+        source.line(f"await {writing}.finish()")
+        if self._write.is_statement:
+            source.line(f"run.shared[{source.bind(ROW_COUNT, 'row_count')}] = {writing}.count")
+        return writing
 
-    async def _take_source(self, writing: _Mutating) -> None:
+    def _emit_actions(self, source: Source, rows: str, writing: str) -> None:
+        """Write the code that gives a slice of the source to the steps."""
+        write, left = self._write, source.assign(rows, "left")
+        if self._conflict is not None:
+            source.line(f"{writing}.proposed += await {source.bind(self._conflict.propose.rows, 'propose')}((), {left}, {writing})")
+            return
+        may_meet = (write.may_repeat_rows or self._mutate.shares_table) and not write.table.is_view
+        is_joined = len(self._given) > self._width and write.command != INSERT
+        for command, condition, steps in self._actions:
+            taken, is_noted = left, may_meet and command != INSERT
+            if not condition.is_true:
+                source.line(f"{(taken := source.local('taken'))}, {left} = await {source.bind(condition.split, 'split')}({left}, run)")
+            if command != NOTHING:
+                if is_noted:
+                    taken = source.assign(f"{source.bind(self._untouched, 'untouched')}({taken}, {writing}.touched)", "taken")
+                olds = f"[*map({source.bind(itemgetter(slice(self._width)), 'cut')}, {taken})]" if is_joined else taken
+                call = f"{source.bind(steps.rows, 'write_rows')}({'()' if command == INSERT else olds}, {taken}, {writing})"
+                with source.block(f"if {taken}"):
+                    made = source.assign(f"await {call}", "made")
+                    if is_noted:
+                        source.line(f"if not {made}: {writing}.touched.discard({source.bind(write.key_of, 'key')}({taken}[0]))")
+                    if write.is_returning and (is_joined or write.returns_versions):
+                        made = f"{source.bind(partial(self._returned, command), 'returned')}({made}, {taken})"
+                    if write.is_returning:
+                        source.line(f"{writing}.give_back({made})")
+            if condition.is_true:
+                break
+
+    def _returned(self, command: str, made: Sequence[Row], rows: Sequence[Row]) -> list[Row]:
+        """Add the other columns of the source to written rows, and their versions."""
+        write, width = self._write, self._width
+        found = made if write.command == INSERT else [new[:width] + row[width:] for new, row in zip(made, rows)]
+        return [new + write.versions(command, row, new) for new, row in zip(found, rows)]
+
+    # ---- Sources with many rows ----
+
+    def _slice_writer(self) -> _WriteSlice:
+        source = Source("write_slice", "rows, run, writing", is_async=True)
+        self._emit_actions(source, "rows", "writing")
+        function: _WriteSlice = source.function()
+        return function
+
+    async def _take_source(self, source: SourceRows, write: _WriteSlice, writing: Writing) -> None:
         """Give all rows of the source to one form of the steps."""
 
         async def take(rows: Sequence[Row]) -> int:
             before, stored_together = writing.source_rows, bulk_limits.ROWS_ONE_BY_ONE_MAX or 1
-            await self._by_rows(rows, writing)
+            await self._by_rows(write, rows, writing)
             if writing.source_rows // stored_together > before // stored_together:
                 await self._store(writing)
             return ALL
 
-        if self._stream is not None:
-            await self._stream(writing.run, take, ALL)
+        if source.stream is not None:
+            await source.stream(writing.run, take, ALL)
             return
-        found, columns = await self._source.read(writing.run), self._source.columns
+        found, columns = await source.read(writing.run), self._given
         # New rows that are tuples already can go with the commit, where blocks would need requests of their own.
         is_many = len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and (isinstance(found, pa.Table) or not self._only_inserts)
         if is_many and self._has_columns and not writing.is_disturbed:
@@ -155,29 +188,21 @@ class _Mutation:
             conflict = self._conflict
             await (self._upsert_columns(found, conflict, writing) if isinstance(conflict, OnConflict) else self._by_columns(found, writing))
         elif not isinstance(found, pa.Table):
-            await self._by_rows(found, writing)
+            await self._by_rows(write, found, writing)
         else:
             parts, found = row_parts(found, columns), ()
             async with aclosing(parts):
                 async for part in parts:
-                    await self._by_rows(part, writing)
+                    await self._by_rows(write, part, writing)
                     if not self._is_at_once:
                         await self._store(writing)
 
-    # ---- Rows ----
-
-    async def _by_rows(self, rows: Sequence[Row], writing: _Mutating) -> None:
+    async def _by_rows(self, write: _WriteSlice, rows: Sequence[Row], writing: Writing) -> None:
         if self._is_at_once and len(rows) > 1:
             writing.held = with_counted(writing.held, rows, "the rows to change need")
         part: Sequence[Row]
         for part in zip(rows) if self._is_row_by_row or len(rows) < 2 else slices(rows, self._width):
-            if self._conflict is not None:
-                writing.proposed += await self._conflict.propose.rows((), part, writing)
-            left = part
-            for action in self._actions if self._conflict is None else ():
-                taken, left = (left, ()) if action.condition.is_true else await action.condition.split(left, writing.run)
-                if taken and action.command != NOTHING:
-                    await self._act(action, taken, writing)
+            await write(part, writing.run, writing)
             writing.source_rows += len(part)
             if self._is_row_by_row:
                 if writing.proposed:
@@ -193,21 +218,6 @@ class _Mutation:
             found += taken if action.command in (UPDATE, DELETE) else ()
         return found
 
-    async def _act(self, action: _Action, rows: Sequence[Row], writing: _Mutating) -> None:
-        write, width = self._write, self._width
-        if action.is_noted and not (rows := self._untouched(rows, writes_of(writing.run).touched)):
-            return
-        is_joined = len(rows[0]) > width and write.command != INSERT
-        olds = () if action.command == INSERT else [row[:width] for row in rows] if is_joined else rows
-        made = await action.steps.rows(olds, rows, writing)
-        if action.is_noted and not made:
-            writes_of(writing.run).touched.discard(write.key_of(rows[0]))
-        if write.is_returning:
-            found = [new[:width] + row[width:] for new, row in zip(made, rows)] if is_joined else made
-            if write.returns_versions:
-                found = [new + write.versions(action.command, row, new) for new, row in zip(found, rows)]
-            writing.give_back(found)
-
     def _untouched(self, rows: Sequence[Row], touched: set[bytes]) -> list[Row]:
         """Return the rows that the statement has not changed yet, and note them.  Raises CardinalityViolationError."""
         key_of, found = self._write.key_of, []
@@ -220,7 +230,7 @@ class _Mutation:
                 raise _merged_twice()
         return found
 
-    async def _store(self, writing: _Mutating) -> None:
+    async def _store(self, writing: Writing) -> None:
         """Write the gathered changes."""
         if self._conflict is not None and writing.proposed:
             proposed, writing.proposed = writing.proposed, []
@@ -230,15 +240,15 @@ class _Mutation:
         else:
             await writing.store()
         if writing.new_keys:
-            writes_of(writing.run).touched.update(writing.new_keys)
+            writing.touched.update(writing.new_keys)
             writing.new_keys.clear()
 
     # ---- Columns ----
 
-    async def _by_columns(self, found: pa.Table, writing: _Mutating) -> None:
+    async def _by_columns(self, found: pa.Table, writing: Writing) -> None:
         write, execution = self._write, writing.run.execution
         choices = await (self._merge_choices if write.command == MERGE else self._first_of_each_row)(found, writing)
-        if self._only_inserts and write.is_statement and execution.txn is writing.statement.txn:
+        if self._only_inserts and write.is_statement and execution.txn is execution.txn.newest:
             # Like COPY, a long load delays no schema change.
             await execution.check_and_release_catalog()
         async with writing.by_columns(deletes=write.deletes):
@@ -250,12 +260,12 @@ class _Mutation:
                         await self._act_on_columns(action, rows, writing)
                 writing.source_rows += batch.num_rows
 
-    async def _act_on_columns(self, action: _Action, rows: pa.RecordBatch, writing: _Mutating) -> None:
+    async def _act_on_columns(self, action: _Action, rows: pa.RecordBatch, writing: Writing) -> None:
         write, width = self._write, self._width
         olds = None if action.command == INSERT else table_batch(write.target.rows, rows.columns[:width])
         made = await action.steps.columns(olds, rows, writing)
         if write.is_returning:
-            columns = self._columns if write.command == INSERT else self._source.columns
+            columns = self._compiled.columns if write.command == INSERT else self._given
             arrays = [*made.columns[:width], *rows.columns[width : len(columns)]]
             async with aclosing(row_parts(pa.table(arrays, names=[each.name for each in columns]), columns)) as parts:
                 async for part in parts:
@@ -295,9 +305,9 @@ class _Mutation:
                         raise _merged_twice()
         return choices
 
-    async def _upsert_columns(self, found: pa.Table, conflict: OnConflict, writing: _Mutating) -> None:
+    async def _upsert_columns(self, found: pa.Table, conflict: OnConflict, writing: Writing) -> None:
         try:
-            await ManyUpserts(conflict, writing).write(found, writing.give_back)
+            await ManyUpserts(conflict, writing).write(found)
         except MovedKeyError as moved:
             async with aclosing(moved.parts) as parts:
                 async for writing.proposed in parts:

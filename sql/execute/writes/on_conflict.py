@@ -12,7 +12,11 @@ Invariants:
 - DO UPDATE changes no row twice in a statement: 21000.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import reduce
+from itertools import compress
+from operator import ior
+from typing import TypeAlias
 
 import trio
 
@@ -23,7 +27,7 @@ from dsdb.sql.execute.writes.exclusions import ExclusionArbiter
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
-from dsdb.sql.execute.writes.writing import StatementWrites, Writing, writes_of
+from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.properties import is_volatile
 from dsdb.sql.ir.rewriting import nodes_in, with_columns
@@ -39,9 +43,13 @@ from dsdb.sql.table.table_rows import Row, TableRows, picker
 from dsdb.sql.table.violations import spelled_key
 from dsdb.sql.table.writer import IndexEntries, RowFunction
 from dsdb.storage.datum import Datum
+from dsdb.storage.python_source import Source
 
 UPSERTED_ROWS_LOCKED_MAX = 64
 """A serializable DO UPDATE locks up to this many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
+
+_Existing: TypeAlias = tuple[dict[bytes, bytes | None], dict[bytes, Row]]
+"""The primary key of the row that has each key of an arbiter, if there is one, and for DO UPDATE these rows."""
 
 
 class RepeatedKeyError(CardinalityViolationError):
@@ -62,7 +70,7 @@ class OnConflict:
         """mutate: None for a leaf."""
         write = compiled.write
         assert write.conflict is not None, "the write has the clause"
-        self.compiled, self._target, self._writer = compiled, write.target, write.writer
+        self.compiled, self._target = compiled, write.target
         arbiters, update, excluded, checks_inserted_only, _ = write.conflict
         self.arbiters = tuple([index for index in arbiters if not index.is_exclusive])
         self._exclusions = [index.rule for index in arbiters if isinstance(index, ExclusionEntries)]
@@ -71,14 +79,15 @@ class OnConflict:
         both = [*compiled.columns, *[ResultColumn(name, each.type) for name, each in zip(excluded, compiled.columns)]]
         self.update = None if update is None else compiled.steps(update, both)
         self.condition = compiled.condition(update or write.actions[0], both)
-        self.row_steps = [self.propose, *filter(None, [self.update])]
-        """Those that most runs take."""
+        self._update_rows = None if self.update is None else self.update.rows
+        self._keys_of = _key_finder(self.arbiters)
+        self._is_by_primary = self.arbiters == (write.writer.primary,)
         self.is_row_by_row = self.update is not None and self.update.is_row_by_row
         # The column form updates rows in the order of one arbiter's keys, which a sequence would show.
         is_in_any_order = update is None or (len(self.arbiters) == 1 and not update.numbered)
         self.has_columns = is_in_any_order and not self._exclusions and (self.update is None or self.update.has_columns)
         self._moves_keys = write.writer.moves_keys(compiled.positions)
-        self._listed_keys = _listed_keys(mutate) if mutate and update is not None and self.arbiters == (write.writer.primary,) else []
+        self._listed_keys = _listed_keys(mutate) if mutate and update is not None and self._is_by_primary else []
 
     async def lock_ahead(self, execution: Execution) -> None:
         """Lock the rows at the primary keys that this run and the next ones propose, as far as VALUES gives them."""
@@ -92,9 +101,12 @@ class OnConflict:
 
     async def write(self, rows: Sequence[Row], writing: Writing) -> list[Row]:
         """Insert rows, or update those that they conflict with.  Return all written rows, in the order of the proposed ones."""
-        statement = writes_of(writing.run)
-        touched, keys = statement.touched, await self._keys(rows)
-        owners, existing = await self.existing(keys, statement)
+        touched = writing.touched
+        keys: list[dict[bytes, IndexEntries]] = []
+        for part in slices(rows, len(self._target.columns)):
+            keys += map(self._keys_of, part)
+            await pause(part)
+        owners, existing = await self._existing(keys, writing.run.execution)
         if self._exclusions:
             rows, keys = await self._not_excluded(rows, keys, owners, writing)
         written: list[Row] = []
@@ -103,7 +115,7 @@ class OnConflict:
         for number, (row, own_keys) in enumerate(zip(rows, keys)):
             if number % SLICE_ROWS_MAX == SLICE_ROWS_MAX - 1:
                 await trio.lowlevel.checkpoint()
-            owner = next((found for key in own_keys if (found := owners.get(key)) is not None), None)
+            owner = next(filter(None, map(owners.get, own_keys)), None)
             if owner is None:
                 owner = self._target.rows.key(row)
                 owners.update(dict.fromkeys(own_keys, owner))
@@ -111,7 +123,7 @@ class OnConflict:
                 new.append(row)
                 written.append(row + self.compiled.write.versions(INSERT, (), row))
                 continue
-            if self.update is None:
+            if self._update_rows is None:
                 continue
             if new and (writing.triggers is not None or owner in touched):
                 # Triggers and errors follow the order of the rows.
@@ -123,14 +135,14 @@ class OnConflict:
                 raise RepeatedKeyError(self._target.rows, row)
             old = existing[owner]
             both, _ = await self.condition.split((old + row,), writing.run)
-            if not both or not (made := await self.update.rows((old,), both, writing)):
+            if not both or not (made := await self._update_rows((old,), both, writing)):
                 continue
             [changed] = made
             updated.add(owner)
             if self._moves_keys:
-                owners.update({index.rows.key(entry): None for index, entry in self._entries(old)})
+                owners.update(dict.fromkeys(self._keys_of(old)))
                 owner = self._target.rows.key(changed)
-                owners.update({index.rows.key(entry): owner for index, entry in self._entries(changed)})
+                owners.update(dict.fromkeys(self._keys_of(changed), owner))
             touched.add(owner)
             written.append(changed + self.compiled.write.versions(UPDATE, old, changed))
         if new:
@@ -140,14 +152,6 @@ class OnConflict:
         await writing.store(known=() if self._moves_keys and updated else self.arbiters)
         return written
 
-    async def _keys(self, rows: Sequence[Row]) -> list[dict[bytes, IndexEntries]]:
-        """Return the keys of each row in the unique arbiters."""
-        keys: list[dict[bytes, IndexEntries]] = []
-        for part in slices(rows, len(self._target.table.columns)):
-            keys += [{index.rows.key(entry): index for index, entry in self._entries(row)} for row in part]
-            await pause(part)
-        return keys
-
     async def _not_excluded(
         self, rows: Sequence[Row], keys: Sequence[dict[bytes, IndexEntries]], owners: Mapping[bytes, bytes | None], writing: Writing
     ) -> tuple[list[Row], list[dict[bytes, IndexEntries]]]:
@@ -156,7 +160,7 @@ class OnConflict:
         left = [at for at, own in enumerate(keys) if taken.isdisjoint(own)]
         arbiters, kept = list(map(ExclusionArbiter, self._exclusions)), list[int]()
         for arbiter in arbiters:
-            await arbiter.read([rows[at] for at in left], writing.statement.txn, writing.run.execution)
+            await arbiter.read([rows[at] for at in left], writing.run.execution.txn.newest, writing.run.execution)
         for number, at in enumerate(left):
             if taken.isdisjoint(keys[at]) and not any(arbiter.refuses(number) for arbiter in arbiters):
                 taken.update(keys[at])
@@ -167,54 +171,59 @@ class OnConflict:
                 await trio.lowlevel.checkpoint()
         return [rows[at] for at in kept], [keys[at] for at in kept]
 
-    def _entries(self, row: Row) -> Iterator[tuple[IndexEntries, Row]]:
-        """Yield the entries of a row that conflict with equal ones."""
-        for index in self.arbiters:
-            entry = index.row(row)
-            if entry is not None and index.rows.is_checked(entry):
-                yield index, entry
-
-    async def existing(
-        self, keys: Sequence[Mapping[bytes, IndexEntries]], statement: StatementWrites
-    ) -> tuple[dict[bytes, bytes | None], dict[bytes, Row]]:
+    async def _existing(self, keys: Sequence[Mapping[bytes, IndexEntries]], execution: Execution) -> _Existing:
         """Read the rows that have some keys of arbiters.  Lock them for DO UPDATE if they are few, or the level is below SERIALIZABLE.
 
-        keys: of each proposed row.  Return the primary key of the row that has each key, if there is one, and for DO UPDATE the rows.
+        keys: of each proposed row.
         """
-        table_rows, txn = self._target.rows, statement.txn
-        wanted = {key: index for some in keys for key, index in some.items()}
-        is_locking = len(keys) <= (LOCKED_ROWS_MAX if statement.is_weak else UPSERTED_ROWS_LOCKED_MAX)
-        is_by_primary = self.arbiters == (self._writer.primary,)
-        if is_locking and statement.is_weak and (self.update is None or not is_by_primary):
-            return await self._locked(keys, wanted, statement)
-        is_locking = is_locking and self.update is not None
-        if is_by_primary:
-            stored = await (statement.get_for_update(list(wanted)) if is_locking else txn.get(list(wanted)))
-            existing = {key: table_rows.decode(value) for key, value in zip(wanted, stored) if value is not None}
-            return {key: key if key in existing else None for key in wanted}, existing
-        owners = await _owners(wanted, txn)
-        found = sorted({owner for owner in owners.values() if owner is not None}) if self.update is not None else []
-        values = await (statement.get_for_update(found) if is_locking and found else txn.get(found))
-        return owners, {key: table_rows.decode(value) for key, value in zip(found, values) if value is not None}
+        wanted: dict[bytes, IndexEntries] = reduce(ior, keys, {})
+        is_weak, updates = execution.is_weak, self.update is not None
+        is_locking = len(keys) <= (LOCKED_ROWS_MAX if is_weak else UPSERTED_ROWS_LOCKED_MAX)
+        if is_locking and is_weak and not (updates and self._is_by_primary):
+            return await self._locked(keys, wanted, execution)
+        if self._is_by_primary:
+            existing = await self._rows_at([*wanted], execution, is_locking and updates)
+            return dict(zip(existing, existing)), existing
+        owners = await _owners(wanted, execution.txn.newest)
+        found = sorted(set(filter(None, owners.values())))
+        return owners, await self._rows_at(found, execution, is_locking) if updates and found else {}
+
+    async def _rows_at(self, keys: list[bytes], execution: Execution, is_locking: bool, absent: Sequence[bytes] = ()) -> dict[bytes, Row]:
+        """Return the newest rows at some primary keys.  absent: further keys to lock."""
+        txn, stored = execution.txn.newest, await execution.get_for_update([*keys, *absent]) if is_locking else None
+        if stored is None or txn is not execution.txn:
+            stored = await txn.get(keys)
+        return dict(zip(compress(keys, stored), map(self._target.rows.decode, filter(None, stored))))
 
     async def _locked(
-        self, keys: Sequence[Mapping[bytes, IndexEntries]], wanted: Mapping[bytes, IndexEntries], statement: StatementWrites
-    ) -> tuple[dict[bytes, bytes | None], dict[bytes, Row]]:
-        """Do what `existing` does, with locks on the keys that will be inserted and the rows that will be updated, and on no others.
+        self, keys: Sequence[Mapping[bytes, IndexEntries]], wanted: Mapping[bytes, IndexEntries], execution: Execution
+    ) -> _Existing:
+        """Do what `_existing` does, with locks on the keys that will be inserted and the rows that will be updated, and on no others.
 
         So DO NOTHING does not hold up the users of an existing row, and DO UPDATE locks a row before its entries, as other writes do.
         """
-        txn = statement.txn
+        txn = execution.txn.newest
         for _ in range(SEARCHES_MAX):
             with txn.unrecorded():
                 owners = await _owners(wanted, txn)
-            found = sorted({owner for owner in owners.values() if owner is not None}) if self.update is not None else []
+            found = sorted(set(filter(None, owners.values()))) if self.update is not None else []
             absent = [key for some in keys if all(owners[key] is None for key in some) for key in some]
             read_ts = await txn.read_timestamp()
-            values = await statement.get_for_update([*found, *absent]) if found or absent else []
+            existing = await self._rows_at(found, execution, True, absent) if found or absent else {}
             if txn.read_ts == read_ts:
-                return owners, {key: self._target.rows.decode(value) for key, value in zip(found, values) if value is not None}
+                return owners, existing
         raise StatementRetryError("other transactions changed the conflicting rows too often")
+
+
+def _key_finder(arbiters: Sequence[IndexEntries]) -> Callable[[Row], dict[bytes, IndexEntries]]:
+    """Compile the function that returns the keys by which a row may conflict, each with its index."""
+    source = Source("conflicting_keys", "row")
+    source.line("keys = {}")
+    for index in arbiters:
+        index.emit_conflicting(source)
+    source.line("return keys")
+    function: Callable[[Row], dict[bytes, IndexEntries]] = source.function()
+    return function
 
 
 async def _owners(keys: Mapping[bytes, IndexEntries], txn: Transaction) -> dict[bytes, bytes | None]:

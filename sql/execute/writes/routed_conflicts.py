@@ -14,7 +14,6 @@ from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 
 
@@ -26,12 +25,8 @@ class RoutedConflict:
     def __init__(self, leaves: Leaves[CompiledWrite], insert: WriteSteps) -> None:
         self._leaves = leaves
         self.propose, rest = insert.cut(Phase.COMPLETE)
-        self.row_steps = [self.propose]
         self.is_row_by_row = rest.is_row_by_row
         self._known: WeakKeyDictionary[Leaf[CompiledWrite], OnConflict] = WeakKeyDictionary()
-
-    async def lock_ahead(self, execution: Execution) -> None:
-        """Do nothing, because the keys depend on the leaves."""
 
     async def write(self, rows: Sequence[Row], writing: Writing) -> list[Row]:
         """Insert rows, or update those that they conflict with.  Return all written rows, for RETURNING in the given order."""

@@ -55,6 +55,12 @@ SENT_ROWS = object()
 Found: TypeAlias = Sequence[Row] | pa.Table
 
 
+def is_in_memory(mutate: Mutate) -> bool:
+    """Tell whether the rows of a write's source are in memory anyway: those that a scan by keys has locked, or the one row of an INSERT."""
+    is_keyed = mutate.locking is Locking.NONE and mutate.write.command != INSERT and not mutate.write.table.is_view
+    return is_keyed or (mutate.is_listed and not mutate.source.columns)
+
+
 class SourceRows:
     """The compiled source of a write.  changing: returns those of some rows that the write will change, if it leaves some alone."""
 
@@ -67,16 +73,16 @@ class SourceRows:
         self.columns = tuple(map(ResultColumn, mutate.source.columns, mutate.source_types))
         self._trials = Trials(source, compile_) if isinstance(source, Adaptive) else None
         self._in_engine = source.in_engine if isinstance(source, Adaptive) else source if isinstance(source, EngineQuery) else None
-        is_keyed = mutate.locking is Locking.NONE and mutate.write.command != INSERT and not mutate.write.table.is_view
-        self.tuples = compile_.rows(source) if is_keyed or (mutate.is_listed and not source.columns) else None
-        """Returns the rows, if they are in memory anyway: those that a scan by keys has locked, or the one row of an INSERT."""
-        self._by_rows = None if self._in_engine or self.tuples else compile_(source)
+        self._tuples = compile_.rows(source) if is_in_memory(mutate) else None
+        self.stream = compile_(mutate.source) if mutate.is_streamed else None
+        """Gives the rows as they come, if the write must take each before the source makes the next."""
+        self._by_rows = None if self._in_engine or self._tuples else compile_(source)
 
     async def read(self, run: Run) -> Found:
         """Return all rows.  Raises SqlErrors, PortError."""
         write, locking, txn = self._mutate.write, self._mutate.locking, run.execution.txn
-        if self.tuples is not None:
-            return await self.tuples(run, ALL)
+        if self._tuples is not None:
+            return await self._tuples(run, ALL)
         if write.is_statement and (sent := run.shared.get(SENT_ROWS)) is not None:
             return sent
         if locking is not Locking.BEFORE_RECORDING:

@@ -33,7 +33,7 @@ async def run_queue(execution: Execution) -> None:
     assert queue is not None, "the caller has checked that"
     deferred = DeferredQueue() if transaction is None else transaction.deferred
     if queue.keys:
-        await enforce_foreign_keys(queue, deferred.keys, execution)
+        await enforce_foreign_keys(queue.keys, deferred.keys, execution)
     if queue.keys.exclusive:
         await check_exclusions(queue.keys, deferred.keys, execution)
     if queue.events or queue.ends or queue.keys.unique:

@@ -5,9 +5,9 @@ a step assigns values, and then the new rows.  A DELETE assigns none.
 
 The row forms of a list become one generated function.  Adjacent steps share a loop, and a step that waits gets all rows between two loops:
 
-    for old, row in zip(olds or rows, rows):    assign
+    for row in rows:                            assign
     rows = await step(olds, rows, writing)      take the numbers of a sequence
-    for old, row in zip(olds or rows, rows):    check ▸ encode the row ▸ encode its entries ▸ note the keys that it refers to
+    for row in rows:                            check ▸ encode the row ▸ encode its entries ▸ note the keys that it refers to
 
 Not here: the steps themselves, and their order (`steps`).
 """
@@ -64,11 +64,13 @@ class Phase(enum.IntEnum):
 class RowCode:
     """Writes the row forms of some steps into a function of `olds`, `rows` and `writing`.
 
-    is_heavy: values are so large that scalars are evaluated in a thread.  Without is_looping, the function has only one `old` and `row`.
+    has_olds: the steps get old rows.  is_heavy: values are so large that scalars are evaluated in a thread.  Without
+    is_looping, the function has only one `old` and `row`.
     """
 
-    def __init__(self, source: Source, *, is_heavy: bool = False, is_looping: bool = True) -> None:
+    def __init__(self, source: Source, *, has_olds: bool = True, is_heavy: bool = False, is_looping: bool = True) -> None:
         self.source, self._is_heavy, self._is_looping = source, is_heavy, is_looping
+        self._header = "for old, row in zip(olds, rows)" if has_olds else "for row in rows"
         self._loop: ExitStack | None = None
         self._is_changed = False
         """Whether the open loop makes new rows."""
@@ -80,7 +82,7 @@ class RowCode:
         if self._loop is None and self._is_looping:
             self.source.line("made = []")
             self._loop = ExitStack()
-            self._loop.enter_context(self.source.block("for old, row in zip(olds or rows, rows)"))
+            self._loop.enter_context(self.source.block(self._header))
         self._cost += cost
         return self.source
 
@@ -153,8 +155,8 @@ class ColumnStep(WriteStep, ABC):
 class WriteSteps:
     """The steps of one action, or some adjacent ones.  Its methods raise SqlErrors and PortError."""
 
-    def __init__(self, listed: Sequence[tuple[Phase, WriteStep]]) -> None:
-        self._listed = listed
+    def __init__(self, listed: Sequence[tuple[Phase, WriteStep]], *, has_olds: bool = False) -> None:
+        self._listed, self._has_olds = listed, has_olds
         self.steps = [step for _, step in listed]
         self.has_columns = all(isinstance(step, ColumnStep) and step.has_columns for step in self.steps)
         self.is_row_by_row = any(step.is_row_by_row for step in self.steps)
@@ -162,16 +164,12 @@ class WriteSteps:
     def cut(self, phase: Phase) -> "tuple[WriteSteps, WriteSteps]":
         """Return the steps before a phase, and the others."""
         count = sum(own < phase for own, _ in self._listed)
-        return WriteSteps(self._listed[:count]), WriteSteps(self._listed[count:])
+        return WriteSteps(self._listed[:count], has_olds=self._has_olds), WriteSteps(self._listed[count:], has_olds=self._has_olds)
 
     @cached_property
     def rows(self) -> RowStep:
         """Runs the row forms for one slice, or for one row if `is_row_by_row`.  See `WriteStep.rows`."""
         return self._compiled(self.steps, is_heavy=False)
-
-    def compile(self) -> RowStep:
-        """Generate `rows` now, with the rest of a plan."""
-        return self.rows
 
     @cached_property
     def _heavy_rows(self) -> RowStep:
@@ -179,11 +177,11 @@ class WriteSteps:
 
     def _compiled(self, steps: Sequence[WriteStep], *, is_heavy: bool) -> RowStep:
         source = Source("write_rows", "olds, rows, writing", is_async=True)
-        code = RowCode(source, is_heavy=is_heavy)
+        code = RowCode(source, has_olds=self._has_olds, is_heavy=is_heavy)
         source.line("run = writing.run")
         if not is_heavy and steps is self.steps and any(step.may_be_heavy for step in steps):
             source.line(f"if run.meter.is_heavy: return await {source.bind(self, 'steps')}._heavy_rows(olds, rows, writing)")
-        source.line("parameters, pace = run.values, run.meter.pace")
+        source.line("parameters = run.values; pace = run.meter.pace; writes = writing.writes")
         for number, step in enumerate(steps):
             if source.is_full:
                 code.for_all_rows(self._compiled(steps[number:], is_heavy=is_heavy))

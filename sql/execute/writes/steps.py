@@ -1,6 +1,6 @@
 """The one list of steps that every written row takes, built once for a table and a statement.
 
-    operators (`mutate`), batches (`point_runs`),   ┌─ row forms, as generated code ───────▶ `TableWriter`
+    operators (`mutate`), batches (`point_runs`),   ┌─ row forms, as generated code ───────▶ `writing`
     COPY and new tables (`plans.loads`),          ──┤
     actions of foreign keys (`foreign_keys`)        └─ column forms, over Arrow batches ───▶ `bulk_changes`
 
@@ -12,6 +12,7 @@ Invariants:
 Not here: the interface of a step (`step_forms`), and the work that steps queue for the end of the statement (`statement_end`).
 """
 
+from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from functools import cached_property, partial, reduce
 
@@ -30,6 +31,7 @@ from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
 from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.leaves import Leaves
+from dsdb.sql.execute.writes.referring_rows import checking_lock
 from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, RowCode, Rows, Scalars, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
@@ -41,7 +43,7 @@ from dsdb.sql.session.commands.sequences import draw_values, take_values
 from dsdb.sql.table.column_changes import datum_rows, differing, table_batch
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import NewRows
-from dsdb.sql.table.references import Reference, TableReferences
+from dsdb.sql.table.references import ChangedKeys, Reference, TableReferences
 from dsdb.sql.table.table_rows import TableRows, picker
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 from dsdb.sql.types.sql_type import BIGINT
@@ -71,14 +73,19 @@ class CompiledWrite:
         self.positions = write.rules.with_generated(assigned) if assigned else frozenset()
         """Of the columns that its updates may change."""
 
+    def begin(self, run: Run, reads_first: bool = False) -> Writing:
+        """Begin a run.  An AFTER trigger must not fire for a duplicate that only the commit would find."""
+        triggers = self.triggers
+        return Writing(self.write.writer, triggers, run, self.positions, reads_first or (triggers is not None and triggers.has_after))
+
     def steps(self, action: Action, given: Sequence[ResultColumn]) -> WriteSteps:
         """Compile an action over rows with some columns, which begin with the old row unless the action inserts."""
-        return WriteSteps(() if action.command == NOTHING else list(self._listed(action, given)))
+        return WriteSteps(() if action.command == NOTHING else list(self._listed(action, given)), has_olds=action.command != INSERT)
 
     def later_steps(self, action: Action, *, is_move: bool = False) -> WriteSteps:
         """Compile an action over whole rows that have been led to this leaf.  is_move: it deletes them here, for another leaf."""
         numbered = [(Phase.PROPOSE, _Number(each, self.write.table)) for each in action.numbered if action.command == INSERT]
-        return WriteSteps([*numbered, *self._later(action, is_move=is_move)])
+        return WriteSteps([*numbered, *self._later(action, is_move=is_move)], has_olds=action.command != INSERT)
 
     def _of_leaf(self, write: Write) -> "CompiledWrite":
         return CompiledWrite(write, self._scalars, self._compile, shares_table=self._shares_table, calls_volatile=self._calls_volatile)
@@ -103,6 +110,8 @@ class CompiledWrite:
 
     def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, WriteStep]]:
         write, triggers, command = self.write, self.triggers, action.command
+        # A BEFORE trigger may change any column.
+        changeable = range(len(write.names)) if triggers is not None and UPDATE in triggers.before_row else self.positions
         # Triggers see the defaults and numbers.  They may change any value, so all checks follow them.
         if triggers is not None and command in triggers.before_row:
             yield Phase.COMPLETE, _BeforeTriggers(triggers, command)
@@ -122,8 +131,6 @@ class CompiledWrite:
         if write.table.is_view:
             yield Phase.STORE, _Count()
             return
-        # A BEFORE trigger may change any column.
-        changeable = range(len(write.names)) if triggers is not None and UPDATE in triggers.before_row else self.positions
         yield Phase.STORE, _Store(write, command, self.positions, changeable)
         indexes = [index for index in write.writer.secondary if command != UPDATE or index.moved_by(changeable)]
         for index in indexes:
@@ -330,7 +337,6 @@ class _StoreEntries(ColumnStep):
     def emit(self, code: RowCode) -> None:
         index = self._index
         source = code.for_each_row(len(index.rows.layout.columns) + index.extra_width)
-        source.line("pending = writing.pending")
         if self._command == INSERT:
             index.emit_insert(source)
         elif self._command == UPDATE:
@@ -351,16 +357,16 @@ class _Store(_StoreEntries):
         """Whether a later row of the statement may free a unique key that an earlier one claims."""
 
     def emit(self, code: RowCode) -> None:
-        source, may_store = code.for_each_row(), " and not writing.pending.claimed" if self._frees_keys else ""
-        source.line(f"if writing.pending.size_bytes > {PENDING_BYTES_MAX}{may_store}: await writing.store()")
+        source, may_store = code.for_each_row(), " and not writing.claimed" if self._frees_keys else ""
+        source.line(f"if writing.size_bytes > {PENDING_BYTES_MAX}{may_store}: await writing.store()")
         super().emit(code)
         source.line("writing.count += 1")
         if self._command != DELETE:
-            source.line("pending.size_bytes += len(value)")
+            source.line("writing.size_bytes += len(value)")
         if self._command != UPDATE:
             source.line("writing.inserted_count += 1" if self._command == INSERT else "writing.deleted_count += 1")
         if self._command != INSERT:
-            source.line("pending.updated.append(old)" if self._command == UPDATE else "pending.deleted.append(old)")
+            source.line("writing.olds.append(old)")
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         assert writing.changes is not None, "within `by_columns`"
@@ -410,15 +416,23 @@ class _ForeignKeys(ColumnStep):
         tests.append(f"(key := {source.bind(reference.key_of_new, 'key')}(row)) is not None")
         if self._command == UPDATE:
             tests.append(f"key != {source.bind(reference.key_in_child, 'key')}(old)")
-        source.line(f"if {' and '.join(tests)}: writing.pending.referred.setdefault(({source.bind(reference, 'reference')}, key), row)")
+        with source.block(f"if {' and '.join(tests)}"):
+            source.line(f"writing.referred.setdefault(({source.bind(reference, 'reference')}, key), row)")
+            source.line(f"run.execution.session.locks.of_transaction[{source.bind(checking_lock(reference.parent), 'lock')}] = None")
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        self._references.note_removed(olds, None if self._command == DELETE else rows, writing.statement.changed_keys)
+        self._references.note_removed(olds, None if self._command == DELETE else rows, writing.changed_keys)
         return rows
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         news = None if self._command == DELETE else rows
-        await self._references.note_columns(olds, news, writing.positions, writing.statement.changed_keys)
+        positions, changed = set(writing.positions), writing.changed_keys
+        for reference in () if self._command == DELETE else self._references.parents:
+            may_differ = olds is None or not positions.isdisjoint(reference.child_positions)
+            if may_differ and await self._references.note_referred(reference, olds, rows, changed):
+                writing.run.execution.session.locks.of_transaction[checking_lock(reference.parent)] = None
+        if olds is not None:
+            self._references.note_removed_rows(olds, news, positions, changed)
         return rows
 
 
@@ -429,58 +443,62 @@ class _Moved(WriteStep):
         self._references = references
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        self._references.note_removed(olds, rows, writing.statement.changed_keys, is_move=True)
+        self._references.note_removed(olds, rows, writing.changed_keys, is_move=True)
         return rows
 
 
-class _DeferrableKey(ColumnStep):
-    """Queues the new values of a UNIQUE constraint that is DEFERRABLE (`unique_keys`)."""
+class _QueuedEntries(ColumnStep):
+    """Queues the new entries of an index whose constraint is checked at the end of the statement."""
 
     def __init__(self, index: IndexEntries, positions: Collection[int]) -> None:
         self._index, self._moving = index, index.moved_by(positions)
         self.joins_runs = not self._moving
 
-    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        index = self._index
-        if moved := [new for old, new in zip(olds, rows) if index.row(old) != index.row(new)] if olds else rows:
-            writing.statement.changed_keys.note_unique(index.rows, index.spans_of_equals(moved))
-        return rows
+    @abstractmethod
+    def _checks_all(self, changed: ChangedKeys) -> bool:
+        """Tell whether so many entries are queued that the whole index will be checked."""
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         moved = rows if olds is None else rows.filter(differing(olds, rows, self._moving)) if self._moving else rows[:0]
         layouts = writing.writer.rows.layout.columns
         for part in slices(range(moved.num_rows), len(self._index.inputs)):
-            if writing.statement.changed_keys.unique.get(self._index.rows, ()) is None:
-                break  # the whole index will be checked
+            if self._checks_all(writing.changed_keys):
+                break
             await self.rows((), list(datum_rows(layouts, moved[part.start : part.stop], self._index.inputs)), writing)
             await pause(part)
         return rows
 
 
-class _Exclusion(ColumnStep):
+class _DeferrableKey(_QueuedEntries):
+    """Queues the new values of a UNIQUE constraint that is DEFERRABLE (`unique_keys`)."""
+
+    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        index = self._index
+        if moved := [new for old, new in zip(olds, rows) if index.row(old) != index.row(new)] if olds else rows:
+            writing.changed_keys.note_unique(index.rows, index.spans_of_equals(moved))
+        return rows
+
+    def _checks_all(self, changed: ChangedKeys) -> bool:
+        return changed.unique.get(self._index.rows, ()) is None
+
+
+class _Exclusion(_QueuedEntries):
     """Queues the rows that an EXCLUDE constraint must check (`exclusions`)."""
 
     def __init__(self, index: ExclusionEntries, positions: Collection[int]) -> None:
-        self._index, self._moving, self._inputs = index, index.moved_by(positions), picker(index.positions)
-        self.joins_runs = not self._moving
+        super().__init__(index, positions)
+        self._rule, self._inputs = index.rule, picker(index.positions)
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        rule, inputs, noted = self._index.rule, self._inputs, writing.statement.changed_keys.exclusive
+        rule, inputs, noted = self._rule, self._inputs, writing.changed_keys.exclusive
         # Values that are equal in Python may differ for an expression, as 1.0 and 1.00 do.
         for row in [new for old, new in zip(olds, rows) if repr(inputs(old)) != repr(inputs(new))] if olds else rows:
             if (group := rule.group_of(row)) is not None:
                 (noted.get(rule) or noted.setdefault(rule, NewRows())).add(group, rule.table_rows.key(row))
         return rows
 
-    async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
-        moved = rows if olds is None else rows.filter(differing(olds, rows, self._moving)) if self._moving else rows[:0]
-        layouts = writing.writer.rows.layout.columns
-        for part in slices(range(moved.num_rows), len(self._index.inputs)):
-            if (new := writing.statement.changed_keys.exclusive.get(self._index.rule)) is not None and new.groups is None:
-                break  # the whole index will be checked
-            await self.rows((), list(datum_rows(layouts, moved[part.start : part.stop], self._index.inputs)), writing)
-            await pause(part)
-        return rows
+    def _checks_all(self, changed: ChangedKeys) -> bool:
+        return (new := changed.exclusive.get(self._rule)) is not None and new.groups is None
 
 
 class _AfterTriggers(WriteStep):

@@ -1,37 +1,47 @@
-"""The state of one run of a write, and what the writes of one statement share.
+"""One run of a write: gathers the keys that its steps give it, checks the unique ones, and puts them into the transaction.
 
-    operators, engine ─▶ `Execution.txn`, under a `Snapshot` a reader of the transaction: the rows as they were before the statement
-    writers           ─▶ `StatementWrites.txn`, the transaction itself: unique keys are checked against the newest rows
+    steps ─▶ `Writing.writes` ─▶ `store`: lock ▸ check unique keys ▸ the transaction's buffer ▸ queue the keys that the rows refer to
 
 Rows are stored when a trigger's function is about to run a statement, which must see them, and else at the source's pace.  So a trigger
 that only computes values leaves a write its batches.
 
+A statement checks unique indexes over all its rows: `UPDATE t SET id = id + 1` works.  Outside a transaction block, the commit
+checks that new keys are new.  Within one, the keys are read first, because the block goes on after the statement.  Below
+SERIALIZABLE, these keys and removed ones are also locked, so that a second writer of a key waits for the outcome of the first.  Keys that
+cannot exist are left to the commit in a block too: a hidden row id, and a key that refers to a parent which the transaction has created.
+
 Invariants:
+- Two rows that claim the same unique key raise 23505.
+- Under a `Snapshot`, operators see the rows as they were before the statement.  Constraints read `Transaction.newest`.
 - A row is replaced or deleted only as it is stored, so its index entries are those of the old row.  If a nested statement has changed it
   since the source was read, the write fails with 27000.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
+from itertools import chain, compress
 from typing import NamedTuple, Protocol
 
 import msgspec
 import pyarrow as pa
+import trio
 
 from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import SqlError, TriggeredChangeError
 from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.run import Consumer, Producer, Run
-from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes
+from dsdb.sql.execute.operators.run import Consumer, Producer, Run, with_counted
+from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes, write_keys
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.plan.operators import Snapshot
-from dsdb.sql.ports.transactions import LockStrength, Transaction
+from dsdb.sql.ports.transactions import LockStrength
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.session.context.counts import count_changes
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.partitions.levels import Numbers
-from dsdb.sql.table.references import ChangedKeys
+from dsdb.sql.table.references import ChangedKeys, Reference
+from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, KeyChanges, TableWriter, WritingStatement
+from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter
 
 
 class _StoreError(Exception):
@@ -60,12 +70,11 @@ class Spooled(NamedTuple):
 
 
 class Writing(msgspec.Struct, eq=False):
-    """One run of a write: gathers the rows that its steps give it, and stores them together."""
+    """The state of the run.  Its steps fill it."""
 
     writer: TableWriter
     triggers: TableTriggers | None
     run: Run
-    statement: WritingStatement
     positions: Collection[int] = ()
     """Of the columns that its updates set."""
     reads_first: bool = False
@@ -79,10 +88,31 @@ class Writing(msgspec.Struct, eq=False):
     """Numbers of the inserted and the deleted ones among them."""
     is_counted: bool = True
     """Whether pg_stat_all_tables shows them."""
-    pending: KeyChanges = msgspec.field(default_factory=KeyChanges)
-    """The writes that wait for `store`."""
+    returned: list[Row] = []
+    """The rows for RETURNING."""
+    touched: set[bytes] = set()
+    """Old and new primary keys of the rows that the statement has changed, as far as a write may meet them again."""
+    held: list[Row] = []
+    """Of a write that stores all its changes together: the rows of its source, which count in the statement's memory."""
+
+    # The changes that wait for `store`.
+    proposed: list[Row] = []
+    """Rows that ON CONFLICT has yet to decide on."""
+    writes: dict[bytes, bytes | None] = {}
+    """The new value of each key; None deletes it."""
+    size_bytes: int = 0
+    """Of the new rows among them."""
+    claimed: dict[bytes, tuple[IndexEntries, Row, Row | None]] = {}
+    """The new unique keys, each with its index, its entry, and its row if that is inserted."""
+    freed: dict[bytes, tuple[bytes, ...]] = {}
+    """The old unique keys, each with the keys to lock for it below SERIALIZABLE: foreign keys share them, and inserts wait for them."""
+    referred: dict[tuple[Reference, bytes], Row] = {}
+    """For `ChangedKeys.added`."""
+    olds: list[Row] = []
+    """The replaced and deleted rows."""
     new_keys: list[bytes] = []
-    """The primary keys of their rows, if other writes of the statement must know them."""
+    """The primary keys of the new rows, if other writes of the statement must know them."""
+
     changes: TableChanges | None = None
     """Within `by_columns`: takes the batches."""
     whole: "Writing | None" = None
@@ -92,8 +122,6 @@ class Writing(msgspec.Struct, eq=False):
     """Of such a write: its parts by the ids of their leaves, and those that have rows to store."""
     spooled: "Spooled | None" = None
     """Within its `by_columns`: takes the batches."""
-    _added_keys: set[bytes] = set()
-    """Unique keys of the rows that it has inserted without reading them."""
     _is_watched: bool = False
     """Whether a trigger has run statements.  Then each row is stored immediately, so that its error comes before the next trigger."""
 
@@ -103,7 +131,7 @@ class Writing(msgspec.Struct, eq=False):
         if whole._is_watched:
             await whole.store()
         if old is not None and self.is_disturbed:
-            await self._check_unchanged([old], "updated")
+            await self._check_unchanged([old])
         try:
             return await triggers.before(command, old, new, self.run.execution, whole._store_for_trigger)
         except _StoreError as carrier:
@@ -129,20 +157,71 @@ class Writing(msgspec.Struct, eq=False):
             raise _StoreError(error) from None
 
     async def store(self, known: Collection[IndexEntries] = ()) -> None:
-        """Write the gathered rows.  known: as for `TableWriter.store`."""
+        """Check the gathered changes against the rows that remain, and write them.  Raises UniqueViolationError.
+
+        known: indexes in which the statement has found the inserted keys absent.
+        """
         while self.waiting:
             del self.waiting[part := next(iter(self.waiting))]
             await part.store()
-        if not (pending := self.pending).writes and not pending.referred:
-            return
-        self.pending = KeyChanges()
-        if self.writer.table.table_id in self.run.execution.written_by_nested:
-            await self._check_unchanged(pending.deleted, "deleted")
-            await self._check_unchanged(pending.updated, "updated")
-            known = ()
-        # An AFTER trigger must not fire for a duplicate that only the commit would find.
-        reads_first = self.reads_first or (self.triggers is not None and self.triggers.has_after)
-        await self.writer.store(pending, self.statement, None if reads_first else self._added_keys, known)
+        execution = self.run.execution
+        if self.writes:
+            if execution.written_by_nested and self.is_disturbed:
+                await self._check_unchanged(self.olds)
+                known = ()
+            # All keys are read before any is written, because a read would also find these writes.
+            unread = await self._check_unique(known) if self.claimed or self.freed else ()
+            await write_keys(iter(self.writes.items()), unread, execution)
+            self.writes.clear()
+            self.olds.clear()
+            self.size_bytes = 0
+        if self.referred:
+            self._queue_referred(execution)
+
+    async def _check_unique(self, known: Collection[IndexEntries]) -> Collection[bytes]:
+        """Check that the claimed keys are free.  Return those that the commit must check.  The reads of the others are recorded."""
+        execution, claimed, freed, writer = self.run.execution, self.claimed, self.freed, self.writer
+        if freed and execution.is_weak:
+            locked = sorted(set(chain.from_iterable(freed.values())))
+            for begin in range(0, len(locked), CHECKED_KEYS_MAX):
+                await execution.get_unique(locked[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
+        txn, is_read = execution.txn, execution.is_in_block or self.reads_first or writer.hides_values
+        unread: set[bytes] = set()
+        read: list[bytes] = []
+        for number, (key, (index, _, inserted)) in enumerate(claimed.items(), 1):
+            if not number % SLICE_ROWS_MAX:
+                await trio.lowlevel.checkpoint()
+            if key in freed or (index in known and inserted is not None):
+                continue
+            if inserted is None or key in txn.buffered_writes or (is_read and not writer.is_new(index, inserted, txn)):
+                read.append(key)
+            else:
+                unread.add(key)
+        while read:
+            some, read = read[:CHECKED_KEYS_MAX], read[CHECKED_KEYS_MAX:]
+            for key in compress(some, await execution.get_unique(some)):
+                await check_not_missed([key], txn)
+                raise claimed[key][0].duplicate(claimed[key][1])
+        claimed.clear()
+        freed.clear()
+        return unread
+
+    def _queue_referred(self, execution: Execution) -> None:
+        """Queue the checks of the keys that the stored rows refer to.
+
+        A row that the transaction has written needs none: only the transaction can remove it, and then it finds the rows that refer to it.
+        """
+        for referred, row in self.referred.items():
+            if referred[0].foreign_key.is_deferrable or not execution.txn.has_written_row(referred[1]):
+                execution.open_queue().keys.added.setdefault(referred, row)
+        self.referred.clear()
+
+    def give_back(self, rows: Sequence[Row]) -> None:
+        """Keep rows for RETURNING.  Raises OutOfMemoryError."""
+        if len(rows) == 1 and not self.returned:
+            self.returned += rows
+        else:
+            self.returned = with_counted(self.returned, rows, "the written rows need")
 
     @asynccontextmanager
     async def by_columns(self, *, deletes: bool = False) -> AsyncIterator[None]:
@@ -155,88 +234,44 @@ class Writing(msgspec.Struct, eq=False):
                 for write in spooled.writes.values():
                     await write.finish()
             return
-        async with open_changes(
-            self.writer, self.run.execution, self.positions, deletes=deletes, statement=self.statement, reads_first=self.reads_first
-        ) as self.changes:
+        async with open_changes(self.writer, self.run.execution, self.positions, deletes, self.reads_first) as self.changes:
             yield
         self.changes = None
 
     async def finish(self) -> None:
-        """Store the remaining rows, and queue the AFTER triggers for the statement."""
+        """Store the remaining rows, count all, and queue the AFTER triggers for the statement."""
         await self.store()
-        for part in self.parts.values():
-            await part.finish()
-        if self.writer.table.partition_key is not None:
-            self.run.execution.attempt.written.add(self.writer.table.table_id)
+        execution, table = self.run.execution, self.writer.table
+        if table.partition_key is None:
+            count_changes(execution, table, self.count, self.inserted_count, self.deleted_count, is_shown=self.is_counted)
         else:
-            counts = self.count, self.inserted_count, self.deleted_count
-            count_changes(self.run.execution, self.writer.table, *counts, is_shown=self.is_counted)
+            for part in self.parts.values():
+                await part.finish()
+            execution.attempt.written.add(table.table_id)
         if self.triggers is not None and self.triggers.has_after:
-            await self.triggers.end(self.run.execution)
+            await self.triggers.end(execution)
+
+    @property
+    def changed_keys(self) -> ChangedKeys:
+        """The keys that the statement checks at its end."""
+        return self.run.execution.open_queue().keys
 
     @property
     def is_disturbed(self) -> bool:
         """Whether nested statements have changed rows of the table."""
         return self.writer.table.table_id in self.run.execution.written_by_nested and not self.writer.table.is_view
 
-    async def _check_unchanged(self, olds: Sequence[Row], verb: str) -> None:
+    async def _check_unchanged(self, olds: Sequence[Row]) -> None:
         rows = self.writer.rows
         for begin in range(0, len(olds), CHECKED_KEYS_MAX):
             some = olds[begin : begin + CHECKED_KEYS_MAX]
-            for old, stored in zip(some, await self.statement.txn.get(list(map(rows.key, some)))):
+            for old, stored in zip(some, await self.run.execution.txn.newest.get(list(map(rows.key, some)))):
                 if stored is None or rows.value(rows.decode(stored)) != rows.value(old):
+                    verb = "deleted" if self.deleted_count and self.writes.get(rows.key(old), b"") is None else "updated"
                     raise TriggeredChangeError(
                         f"tuple to be {verb} was already modified by an operation triggered by the current command",
                         hint="Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.",
                     )
-
-
-class StatementWrites(msgspec.Struct, eq=False):
-    """The writes of one run of a statement.  Implements `WritingStatement`."""
-
-    _execution: Execution
-    txn: Transaction
-    is_in_block: bool
-    row_count: int = 0
-    """Rows that the statement itself has changed, without those of its WITH."""
-    touched: set[bytes] = set()
-    """Old and new primary keys of the changed rows, as far as a write may meet them again."""
-
-    @property
-    def changed_keys(self) -> ChangedKeys:
-        """See `Execution.changed_keys`."""
-        return self._execution.open_queue().keys
-
-    @property
-    def is_weak(self) -> bool:
-        """See `Execution.is_weak`."""
-        return self._execution.is_weak
-
-    async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
-        """Do what `Execution.get_unique` does, but always see the statement's own writes."""
-        execution = self._execution
-        reader, execution.txn = execution.txn, self.txn
-        try:
-            return await execution.get_unique(keys, strength)
-        finally:
-            execution.txn = reader
-
-    def flush(self) -> Awaitable[None]:
-        """See `Execution.flush`."""
-        return self._execution.flush()
-
-    async def get_for_update(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Do what `Execution.get_for_update` does, but always return the newest rows."""
-        stored = await self._execution.get_for_update(keys)
-        return stored if self.txn is self._execution.txn else await self.txn.get(keys)
-
-
-def writes_of(run: Run) -> StatementWrites:
-    """Return the writes of a run's statement."""
-    writes: StatementWrites | None = run.shared.get(StatementWrites)
-    if writes is None:
-        writes = run.shared[StatementWrites] = StatementWrites(run.execution, run.execution.txn, run.execution.is_in_block)
-    return writes
 
 
 def compile_snapshot(snapshot: Snapshot, compile_: Compiler) -> Producer:
@@ -244,7 +279,7 @@ def compile_snapshot(snapshot: Snapshot, compile_: Compiler) -> Producer:
     source = compile_(snapshot.source)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        execution, txn, inner = run.execution, writes_of(run).txn, run.fork()
+        execution, txn, inner = run.execution, run.execution.txn, run.fork()
         with txn.reader() as reader:
             inner.reader = execution.txn = reader
             try:

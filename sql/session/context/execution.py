@@ -41,7 +41,6 @@ from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.trigger_queue import StatementQueue, TriggerEvent
-from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
@@ -58,7 +57,7 @@ class BlockNeededError(Exception):
 
 
 class Execution(msgspec.Struct, eq=False):
-    """One run of one statement.  It implements `WritingStatement`."""
+    """One run of one statement."""
 
     services: "StatementServices"
     session: SessionState
@@ -177,11 +176,6 @@ class Execution(msgspec.Struct, eq=False):
         return self.queue
 
     @property
-    def changed_keys(self) -> ChangedKeys:
-        """The statement's changes of foreign keys and deferrable unique keys."""
-        return self.open_queue().keys
-
-    @property
     def is_weak(self) -> bool:
         """Whether its level is below SERIALIZABLE.  Then it locks all that it changes or relies on, so that writers wait for each other."""
         return self.txn.isolation is not Isolation.SERIALIZABLE
@@ -253,11 +247,11 @@ class Execution(msgspec.Struct, eq=False):
     async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
         """Read keys of unique indexes for a constraint.  Below SERIALIZABLE, lock them first, and return the newest rows."""
         if not self.is_weak:
-            return await self.txn.get(keys)
+            return await self.txn.newest.get(keys)
         self.unique_keys_locked += len(keys)
         with self.txn.checked():
             if self.unique_keys_locked > LOCKED_ROWS_MAX:
-                return await self.txn.get(keys)
+                return await self.txn.newest.get(keys)
             return [value for _, value in await self.lock(keys, strength=strength)]
 
     def note_edited(self, editor: CatalogEditor) -> None:

@@ -6,7 +6,8 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.execute.writes import foreign_keys, steps
+from dsdb.sql.execute.writes import foreign_keys, referring_rows, steps
+from dsdb.txn.writes import TxnWrites
 
 INDEXED = [f"c{number}" for number in range(30)]
 """So many indexes take several functions."""
@@ -78,7 +79,8 @@ def test_a_kept_action_follows_the_catalogue_and_the_session(db: Connection) -> 
 @pytest.mark.parametrize(("key", "mode"), [("sale, number", "postgres"), ("number, sale", "postgres"), ("number, sale", "strict")])
 def test_a_cascade_finds_more_rows_than_it_first_asks_for(db: Connection, monkeypatch: pytest.MonkeyPatch, key: str, mode: str) -> None:
     monkeypatch.setattr(foreign_keys, "KEYS_READ_MAX", 8)
-    monkeypatch.setattr(foreign_keys, "SPANS_SCANNED_MAX", 4)
+    monkeypatch.setattr(referring_rows, "KEYS_READ_MAX", 8)
+    monkeypatch.setattr(referring_rows, "SPANS_SCANNED_MAX", 4)
     db.execute(f"SET isolation_mode = {mode}")
     db.execute(f"""
         DROP TABLE IF EXISTS lines, sales;
@@ -90,3 +92,35 @@ def test_a_cascade_finds_more_rows_than_it_first_asks_for(db: Connection, monkey
     for last in (2, 5, 11):
         db.execute("DELETE FROM sales WHERE id <= $1", (last,))
         assert db.execute("SELECT min(sale), count(*) FROM lines").fetchall() == [(last + 1, sum(range(last + 1, 13)))]
+
+
+@pytest.mark.parametrize("mode", ["strict", "postgres"])
+@pytest.mark.parametrize("is_flushed", [False, True])
+def test_an_insert_finds_a_duplicate_among_the_rows_that_it_has_stored(
+    db: Connection, monkeypatch: pytest.MonkeyPatch, mode: str, is_flushed: bool
+) -> None:
+    db.execute(f"SET isolation_mode = {mode}; DROP TABLE IF EXISTS twice; CREATE TABLE twice (id int PRIMARY KEY, u int UNIQUE)")
+    with monkeypatch.context() as patch:
+        patch.setattr(steps, "PENDING_BYTES_MAX", 0)
+        if is_flushed:
+            patch.setattr(TxnWrites, "is_full", property(lambda txn: bool(txn.buffered_writes)))
+        for last, index in (("(1, 9)", "twice_pkey"), ("(9, 1)", "twice_u_key")):
+            with pytest.raises(dsdb.IntegrityError, match=index):
+                db.execute(f"INSERT INTO twice VALUES (1, 1), (2, 2), {last}")
+    assert db.execute("SELECT count(*) FROM twice").fetchall() == [(0,)]
+
+
+@pytest.mark.parametrize("mode", ["strict", "postgres"])
+def test_a_parent_that_the_transaction_has_written_stays_referred_to(db: Connection, mode: str) -> None:
+    db.execute(f"""SET isolation_mode = {mode}; DROP TABLE IF EXISTS lower, upper;
+        CREATE TABLE upper (id int PRIMARY KEY); CREATE TABLE lower (id int REFERENCES upper)""")
+    for statements in (
+        "INSERT INTO lower VALUES (1); DELETE FROM upper",
+        "DELETE FROM upper; INSERT INTO lower VALUES (1)",
+        "WITH added AS (INSERT INTO lower VALUES (1) RETURNING id) DELETE FROM upper USING added",
+        "SAVEPOINT s; INSERT INTO upper VALUES (2); ROLLBACK TO s; INSERT INTO lower VALUES (2)",
+    ):
+        db.execute("BEGIN; INSERT INTO upper VALUES (1)")
+        with pytest.raises(dsdb.IntegrityError, match="lower_id_fkey"):
+            db.execute(statements)
+        db.execute("ROLLBACK")

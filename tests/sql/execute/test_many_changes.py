@@ -12,7 +12,7 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes import bulk_changes
-from dsdb.sql.table.writer import TableWriter
+from dsdb.sql.execute.writes.writing import Writing
 
 ROWS = 60
 FILL = f"INSERT INTO t SELECT g, g, g % 3 FROM generate_series(1, {ROWS}) g"
@@ -42,13 +42,13 @@ def db(connection: Connection, monkeypatch: pytest.MonkeyPatch, request: pytest.
 def only_columns(monkeypatch: pytest.MonkeyPatch) -> None:
     """Fail if a row is updated or deleted on its own."""
 
-    store = TableWriter.store
+    store = Writing.store
 
-    def refuse(writer: TableWriter, changes: Any, *rest: Any) -> Any:
-        assert not changes.updated + changes.deleted, f"single rows of {writer.table.name}"
-        return store(writer, changes, *rest)
+    def refuse(writing: Writing, **options: Any) -> Any:
+        assert not writing.olds, f"single rows of {writing.writer.table.name}"
+        return store(writing, **options)
 
-    monkeypatch.setattr(TableWriter, "store", refuse)
+    monkeypatch.setattr(Writing, "store", refuse)
 
 
 def one(db: Connection, query: str) -> Any:

@@ -1,0 +1,215 @@
+"""Finds and locks the rows of a foreign key's child that refer to some keys.
+
+    keys ─▶ their spans in an index of the child, or else a scan of the table ─▶ primary keys ─▶ lock and read ─▶ test each row
+
+Invariants:
+- The commit checks the last search at every level.  Below SERIALIZABLE, a search whose rows had to be waited for is undone and repeated.
+
+Not here: what becomes of these rows (`foreign_keys`), and the search for many keys (`many_references`).
+"""
+
+from collections.abc import Awaitable, Container, Mapping, Sequence
+from contextlib import aclosing
+from itertools import chain, compress, repeat, takewhile
+from operator import attrgetter, itemgetter
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.execute.operators.locks import in_parts
+from dsdb.sql.execute.writes.late_writes import LateWrites
+from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
+from dsdb.sql.locks.lock_rows import Lock, table_lock
+from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.transactions import Isolation, LockStrength, SpanScan, StatementRetryError, Transaction
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
+from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.session.context.counts import ScanCounter
+from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.table.index_table import index_table
+from dsdb.sql.table.references import Reference, RemovedKey, is_exact
+from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
+from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import datums_to_arrow
+from dsdb.storage.errors import ValueRangeError
+from dsdb.storage.keys import Span, joined_spans
+
+SPANS_SCANNED_MAX = 128
+"""Up to this many spans are read by the transaction itself.  More, and those with many rows, are read by a stage."""
+CHILDREN_LOCKED_MAX = 64
+"""A serializable action locks up to this many rows before it changes them."""
+KEYS_READ_MAX = 4_096
+"""Keys that are read together."""
+_KEY, _VALUE, _OLD = itemgetter(0), itemgetter(1), attrgetter("old")
+
+
+def checking_lock(table: TableDescriptor) -> Lock:
+    """Return the lock on a table that the checks of foreign keys read.  The statement takes it at its end."""
+    return table_lock(table, LockMode.ROW_SHARE, is_implicit=True)
+
+
+def referring_rows(reference: Reference) -> "ReferringRows":
+    """Return the compiled search of a foreign key."""
+    search: ReferringRows = reference.search or ReferringRows(reference)
+    reference.search = search
+    return search
+
+
+class ReferringRows:
+    """The search for one version of both tables."""
+
+    def __init__(self, reference: Reference) -> None:
+        child = reference.child
+        self._reference, self._rows, self.lock = reference, rows_of(child), checking_lock(child)
+        self.index, self.order = _best_index(reference)
+        """The child's index that finds the rows, as a table, and the places of its first columns in the parent's index."""
+        self._is_exact = len(self.order) == len(reference.child_positions)
+        """Whether all rows in a span of it refer to its values."""
+        self._in_order, self._counter = picker(self.order), ScanCounter(child, () if self.index is None else [self.index.table.primary])
+        within = {column.column_id: at for at, column in enumerate((self.index or self._rows).table.columns)}
+        self._key_positions = [within[part.column_id] for part in child.primary.columns]
+        self._key_values = picker(self._key_positions)
+        self.actions = LateWrites[Any]()
+        """The compiled actions of the cascades that begin with this foreign key."""
+
+    def of_removed(
+        self,
+        keys: Mapping[bytes, RemovedKey],
+        execution: Execution,
+        rows_max: int | None = None,
+        strength: LockStrength = LockStrength.KEY_SHARE,
+    ) -> Awaitable[list[Row]]:
+        """Do what `find` does for keys that rows of the parent have lost."""
+        return self.find(keys, [*map(self._reference.parent_values, map(_OLD, keys.values()))], execution, rows_max, strength)
+
+    async def find(
+        self,
+        keys: Container[object],
+        values: Sequence[Row],
+        execution: Execution,
+        rows_max: int | None = None,
+        strength: LockStrength = LockStrength.KEY_SHARE,
+    ) -> list[Row]:
+        """Return the newest rows that refer to some keys, at most `rows_max`.
+
+        values: of each key, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed.
+        """
+        if not values:
+            return []
+        txn, changes = execution.txn, strength is not LockStrength.KEY_SHARE
+        if not execution.is_weak:
+            row_keys, stored = await self._candidates(values, execution, rows_max)
+            if changes and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
+                stored = await execution.get_for_update(row_keys)
+            return await self._tested(keys, row_keys, stored, txn, rows_max)
+        locked, mark = set[bytes](), txn.savepoint()
+        try:
+            for _ in range(SEARCHES_MAX):
+                # Under READ COMMITTED, a lock on a row that is newer than the statement's timestamp moves that timestamp.
+                read_ts = txn.read_ts if changes and txn.isolation is Isolation.READ_COMMITTED else None
+                with txn.checked():
+                    row_keys, stored = await self._candidates(values, execution, rows_max)
+                    is_read_by_locks = read_ts is not None and self._is_exact and not locked and 0 < len(row_keys) <= KEYS_READ_MAX
+                    rows = [] if is_read_by_locks else await self._tested(keys, row_keys, stored, txn, rows_max)
+                new = row_keys if is_read_by_locks else sorted(set(map(self._rows.key, rows)) - locked)
+                if not new or (len(rows) > LOCKED_ROWS_MAX and not changes):
+                    return rows
+                if len(new) > KEYS_READ_MAX and changes:
+                    await execution.lock_many(in_parts(new), strength)
+                else:
+                    for begin in range(0, len(new), KEYS_READ_MAX):
+                        stored = await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
+                if read_ts is not None and txn.read_ts == read_ts:
+                    return await self._tested(keys, new, stored, txn, rows_max) if is_read_by_locks else rows
+                # The holders of their locks may have changed these rows, so the commit must not check this search.
+                txn.rollback_to(mark)
+                locked.update(new)
+        finally:
+            txn.release(mark)
+        raise StatementRetryError("other transactions changed the referring rows too often")
+
+    async def _tested(
+        self, keys: Container[object], row_keys: Sequence[bytes], stored: Sequence[bytes | None], txn: Transaction, rows_max: int | None
+    ) -> list[Row]:
+        """Return those of some candidates that refer to some keys.  stored: their values; empty if they have yet to be read."""
+        found: list[Row] = []
+        for begin in range(0, len(row_keys), KEYS_READ_MAX):
+            some = stored[begin : begin + KEYS_READ_MAX] or await txn.get(row_keys[begin : begin + KEYS_READ_MAX])
+            rows = [*map(self._rows.decode, filter(None, some))]
+            found += compress(rows, map(keys.__contains__, map(self._reference.key_in_child, rows)))
+            if rows_max is not None and len(found) >= rows_max:
+                return found[:rows_max]
+            if len(some) > SLICE_ROWS_MAX:
+                await pause(some)
+        return found
+
+    async def _candidates(
+        self, values: Sequence[Row], execution: Execution, rows_max: int | None
+    ) -> tuple[list[bytes], list[bytes | None]]:
+        """Return the primary keys of the rows that may refer to some values.  Also return these rows, if the search has read them."""
+        index, limit = self.index, rows_max if self._is_exact else None
+        spans = None if index is None else joined_spans(filter(None, map(self._span, values)))
+        pairs: list[tuple[bytes, bytes]] | None = None
+        if spans is not None and len(spans) <= SPANS_SCANNED_MAX:
+            share = limit or KEYS_READ_MAX // (len(spans) or 1)
+            scanned = await execution.txn.scan_many([*map(SpanScan, spans, repeat(share))])
+            pairs = [*chain.from_iterable(scanned)] if limit or share not in map(len, scanned) else None
+        stored: list[bytes | None] = []
+        if index is None or pairs is None:
+            row_keys = await self._by_stage(values, spans, limit, execution)
+        elif index.prefix == self._rows.prefix:
+            row_keys, stored = [*map(_KEY, pairs)], [*map(_VALUE, pairs)]
+        else:
+            row_keys = [*map(self._rows.key_of, map(self._key_values, map(index.decode, map(_VALUE, pairs))))]
+        self._counter.note(execution, 1, len(row_keys))
+        return row_keys, stored
+
+    def _span(self, values: Row) -> Span | None:
+        assert self.index is not None, "only with an index"
+        try:
+            return self.index.key_codec.span_of_prefix(self._in_order(values), self.index.prefix)
+        except ValueRangeError:
+            return None  # the child's column is too narrow for this value
+
+    async def _by_stage(self, values: Sequence[Row], spans: Sequence[Span] | None, limit: int | None, execution: Execution) -> list[bytes]:
+        """Return the primary keys in some spans of the index.  Without one, return those of the rows that may have some values."""
+        index, tested = self.index or self._rows, self._reference.child_positions if spans is None and self._reference.is_alike else ()
+        positions = [*self._key_positions, *tested]
+        columns, width = [index.table.columns[at] for at in positions], len(self._key_positions)
+        wanted = [_arrow_values(column, some) for column, some in zip(columns[width:], zip(*values))]
+        scan = index.scan(positions, [f"c{at}" for at in range(len(columns))], spans=None if spans is None else tuple(spans), limit=limit)
+        results, found = [ResultColumn(column.name, column.type) for column in columns[:width]], list[bytes]()
+        async with aclosing(execution.services.runner.run(LeafStage(scan=scan), execution.txn)) as batches:  # type: ignore[type-var]
+            async for batch in batches:
+                for at, some in enumerate(wanted, width):
+                    batch = batch if some is None else batch.filter(pc.is_in(batch.column(at), value_set=some))
+                for part in slices(rows_of_batch(batch.select(range(width)), results), width):
+                    found += map(self._rows.key_of, part)
+                    await pause(part)
+        return found
+
+
+def _best_index(reference: Reference) -> tuple[TableRows | None, Sequence[int]]:
+    """Return the child's index whose key begins with most columns of a foreign key, and the places of these in the parent's index."""
+    child, best, best_order = reference.child, None, list[int]()
+    column_ids = [child.columns[at].column_id for at in reference.child_positions]
+    for index in (child.primary, *child.indexes) if reference.is_alike else ():
+        if index.state is IndexState.PUBLIC and index.predicate is None and not (index.buckets or index.method):
+            order = [*map(column_ids.index, takewhile(lambda each: each in column_ids, [part.column_id for part in index.columns]))]
+            if len(order) > len(best_order):
+                best, best_order = rows_of(child if index is child.primary else index_table(child, index)), order
+    return best, best_order
+
+
+def _arrow_values(column: ColumnDescriptor, values: Sequence[Datum]) -> pa.Array | None:
+    """Return values as Arrow compares them with a column; None if it cannot tell whether they are equal."""
+    if not is_exact(column.type):
+        return None
+    try:
+        return datums_to_arrow(layout_column(column.column_id, column.type), values)
+    except ValueRangeError:
+        return None
