@@ -1,11 +1,10 @@
-"""Bulk conversion of Arrow columns to keys and back, by array operations.
+"""Bulk conversion of Arrow columns to keys, by array operations.
 
-Encoding: adjacent columns of fixed width without NULLs become one matrix of bytes, with a row for each key.  Every other column becomes a
-list of bytes.  At the end the parts of each key are joined.
-Decoding: each key has a cursor.  All cursors advance over a column at once.
+Adjacent columns of fixed width without NULLs become one matrix of bytes, with a row for each key.  Every other column becomes a list of
+bytes.  At the end the parts of each key are joined.
 
 Invariants:
-- Results and errors are the same as those of `KeyCodec.encode` and `KeyCodec.decode` for each row.
+- Results and errors are the same as those of `KeyCodec.encode` for each row.
 
 Not here: the form of a value (`key_parts`) and of a tuple (`key_codec`).
 """
@@ -22,8 +21,8 @@ from dsdb.storage.datum import Kind
 from dsdb.storage.encoding import key_parts
 from dsdb.storage.encoding.composite_codec import ValueShape
 from dsdb.storage.encoding.composite_keys import part_encoder
-from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, arrow_type, check_type, has_nul, parts_of
-from dsdb.storage.errors import KeyFormatError, ValueRangeError
+from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, check_type, has_nul
+from dsdb.storage.errors import ValueRangeError
 
 Matrix = npt.NDArray[np.uint8]
 
@@ -159,96 +158,3 @@ def _biased(kind: Kind, column: pa.Array, position: int) -> npt.NDArray[Any]:
     # Subtracting the least value of a signed integer flips its first bit.
     unsigned: npt.NDArray[Any] = numbers.view(f"u{width}")
     return unsigned ^ unsigned.dtype.type(1 << (8 * width - 1)) if low < 0 else unsigned
-
-
-# ---- Decoding -----------------------------------------------------------------------------------------------------------------------
-
-DECODED_AT_ONCE = frozenset({*key_parts.INTEGER_BOUNDS, Kind.FLOAT, Kind.TEXT, Kind.UUID})
-"""The kinds that `decode_batch` supports."""
-
-
-def decode_batch(shapes: Sequence[ColumnShape], keys: Sequence[bytes], offset: int, columns: Sequence[LayoutColumn]) -> list[pa.Array]:
-    """Decode keys whose columns begin at `offset` and end with the key.  All kinds must be in `DECODED_AT_ONCE`.
-
-    Raises KeyFormatError.
-    """
-    bounds, data = parts_of(pa.array(keys, pa.large_binary()))
-    cursors = _Cursors(data, bounds[:-1] + offset, bounds[1:])
-    try:
-        arrays = [cursors.read(shape, arrow_type(column)) for shape, column in zip(shapes, columns)]
-    except pa.ArrowInvalid as error:
-        raise KeyFormatError(f"a key's value is none of its column: {error}") from error
-    if not np.array_equal(cursors.at, cursors.limits):
-        raise KeyFormatError("bytes too many in a key")
-    return arrays
-
-
-class _Cursors:
-    """One position in each of many keys."""
-
-    def __init__(self, data: Matrix, at: npt.NDArray[np.int64], limits: npt.NDArray[np.int64]) -> None:
-        self._data = data
-        self.at = at
-        self.limits = limits
-
-    def read(self, shape: ColumnShape, to_type: pa.DataType) -> pa.Array:
-        """Decode a column of all keys, and advance the cursors past it."""
-        self._require(self.at + 1)
-        tags = self._data[self.at]
-        valid = tags == shape.present[0]
-        if not (valid | (tags == shape.null[0])).all():
-            raise KeyFormatError("no column where one should be in a key")
-        self.at = self.at + 1
-        if shape.kind is Kind.TEXT:
-            return self._read_text(shape, valid).cast(to_type)
-        width = 16 if shape.kind is Kind.UUID else 8 if shape.kind is Kind.FLOAT else key_parts.INTEGER_BOUNDS[shape.kind][0]
-        self._require(self.at + width * valid)
-        raw = np.zeros((len(valid), width), np.uint8)
-        raw[valid] = self._data[self.at[valid, None] + np.arange(width)]
-        if shape.descending:
-            raw[valid] = ~raw[valid]
-        self.at = self.at + width * valid
-        return _typed(shape.kind, raw, valid, to_type)
-
-    def _require(self, ends: npt.NDArray[np.int64]) -> None:
-        if (ends > self.limits).any():
-            raise KeyFormatError("a key ends within a column")
-
-    def _read_text(self, shape: ColumnShape, valid: npt.NDArray[np.bool_]) -> pa.Array:
-        data = ~self._data if shape.descending else self._data
-        closes = np.append(np.flatnonzero(data == 0), len(data))
-        ends = np.where(valid, closes[np.searchsorted(closes, self.at)], self.at)
-        self._require(ends + valid)
-        # The keys are concatenated.  Starts and ends of the texts, in turn, cut the buffer into texts and the bytes between them.
-        cuts = np.stack([self.at, ends], axis=1).reshape(-1)
-        pieces = pa.Array.from_buffers(pa.large_binary(), max(len(cuts) - 1, 0), [None, pa.py_buffer(cuts), pa.py_buffer(data)])
-        self.at = ends + valid
-        return pieces.take(pa.array(np.arange(0, len(cuts), 2), mask=~valid))
-
-
-def _typed(kind: Kind, raw: Matrix, valid: npt.NDArray[np.bool_], to_type: pa.DataType) -> pa.Array:
-    """Convert a matrix of ascending bytes, with one row for each value, to an Arrow array."""
-    rows, width = raw.shape
-    if kind is Kind.UUID:
-        values = pa.Array.from_buffers(to_type, rows, [None, pa.py_buffer(raw.reshape(-1))])
-        return values.take(pa.array(np.arange(rows), mask=~valid))
-    unsigned = raw.view(f">u{width}").reshape(-1).astype(f"u{width}")
-    if kind is Kind.FLOAT:
-        return pa.array(_floats(unsigned, valid), mask=~valid, from_pandas=False).cast(to_type)
-    _, low, high = key_parts.INTEGER_BOUNDS[kind]
-    if low == 0 and (unsigned > np.uint64(high)).any():
-        raise KeyFormatError(f"a key holds what is no {kind.name}")
-    if kind is Kind.BOOL:
-        return pa.array(unsigned == 1, mask=~valid)
-    signed = (unsigned ^ unsigned.dtype.type(1 << (8 * width - 1)) if low < 0 else unsigned).view(f"i{width}")
-    numbers = pa.array(np.where(valid, signed, 0), mask=~valid)
-    return numbers.cast(to_type) if kind is Kind.INT else numbers.view(to_type)
-
-
-def _floats(unsigned: npt.NDArray[np.uint64], valid: npt.NDArray[np.bool_]) -> npt.NDArray[np.float64]:
-    sign = np.uint64(1 << 63)
-    numbers: npt.NDArray[np.float64] = np.where(unsigned & sign, unsigned ^ sign, ~unsigned).view(np.float64)
-    strange = np.isnan(numbers) & (unsigned != np.uint64(key_parts.float_bits(float("nan"))))
-    if (valid & (strange | (unsigned == ~sign))).any():
-        raise KeyFormatError("a key holds a float that is not canonical")
-    return numbers

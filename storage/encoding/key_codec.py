@@ -80,7 +80,6 @@ class KeyCodec:
             key_batches.ColumnShape(column.kind, column.descending, PRESENT, null, column.fields)
             for column, null in zip(columns, self._nulls)
         ]
-        self._is_decoded_at_once = key_batches.DECODED_AT_ONCE.issuperset(column.kind for column in self.columns)
         self._directions = [column.descending for column in self.columns]
         self._prefix_encoders: dict[int, Callable[..., bytes]] = {}
         """By the number of columns; each is compiled at its first use."""
@@ -130,7 +129,8 @@ class KeyCodec:
         operands = [f"row[{bind(at, 'at')}]" for at in positions]
         source.line(f"try: key = {bind(prefix, 'prefix')} + {self.term(operands, bind)}")
         source.line(f"except {bind(key_parts.REFUSALS, 'refusals')}: return {otherwise}")
-        source.line(f"return key if len(key) <= {bind(bytes_max, 'most')} else {otherwise}")
+        is_short = all(column.kind in _PACKED_KINDS for column in self.columns) and len(prefix) + 9 * len(positions) <= bytes_max
+        source.line("return key" if is_short else f"return key if len(key) <= {bind(bytes_max, 'most')} else {otherwise}")
         encode: Callable[[Sequence[Datum]], bytes | T] = source.function()
         return encode
 
@@ -195,21 +195,6 @@ class KeyCodec:
         if len(columns) != len(self.columns):
             raise ValueRangeError(f"{len(columns)} arrays for a key of {len(self.columns)} columns")
         return key_batches.encode_batch(self._shapes, list(map(_converted, self.columns, columns)), prefix)
-
-    def decode_batch(self, keys: Sequence[bytes], offset: int, columns: Sequence[LayoutColumn]) -> list[pa.Array]:
-        """Decode many keys at once, to one Arrow array for each column.  `columns` sets the array types, and has the key's kinds.
-
-        The result is the same as `decode` of each key.  Raises KeyFormatError, also if a value does not fit the array type.
-        """
-        if [column.kind for column in columns] != [column.kind for column in self.columns]:
-            raise ValueRangeError(f"columns {list(columns)} for a key of {self.columns}")
-        if self._is_decoded_at_once:
-            return key_batches.decode_batch(self._shapes, keys, offset, columns)
-        rows = [self.decode(key, offset) for key in keys]
-        try:
-            return [datums_to_arrow(column, [row[position] for row in rows]) for position, column in enumerate(columns)]
-        except ValueRangeError as error:
-            raise KeyFormatError(f"a key's value is none of its column: {error}") from error
 
     def span_of_prefix(self, values: Sequence[Datum], prefix: bytes = b"") -> Span:
         """Return the span of all keys whose first columns equal `values`."""

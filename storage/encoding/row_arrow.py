@@ -356,13 +356,6 @@ def _spelled_decimals(array: pa.Array) -> list[Datum]:
         raise ValueRangeError(f"not all are numbers: {error}") from error
 
 
-def arrow_to_datums(column: LayoutColumn, array: pa.Array) -> list[Datum]:
-    """Return the datums of an array.  Raises ValueRangeError unless it has exactly the column's Arrow type."""
-    if array.type != arrow_type(column):
-        raise ValueRangeError(f"an array of {array.type} for a column of {arrow_type(column)}")
-    return array_to_datums(column, array)
-
-
 def rows_to_batch(columns: Sequence[LayoutColumn], names: Sequence[str], rows: Sequence[Sequence[Datum]]) -> pa.RecordBatch:
     """Return rows of datums as a record batch.  Raises ValueRangeError if a value does not fit its column."""
     by_column: Sequence[Sequence[Datum]] = list(zip(*rows)) if rows else [()] * len(columns)

@@ -106,21 +106,12 @@ class RowCodec:
             decoder = self._decoders[key] = _compile_decoder(self.shape, key)
         return decoder
 
-    def decode_columns(self, value: bytes, positions: Sequence[int]) -> tuple[Datum, ...]:
-        """Decode the columns at some positions of the layout.  Raises CorruptionError."""
-        return self.decoder(positions)(value)
-
     def position_of(self, column: LayoutColumn) -> int | None:
         """Return the position of a column, by its id; None if the layout lacks it.  Raises ValueRangeError if the kinds differ."""
         position = self._positions.get(column.column_id)
         if position is not None:
             check_kinds(self.layout.columns[position], column)
         return position
-
-    def decode_batch(self, values: Sequence[bytes], columns: Sequence[int]) -> pa.RecordBatch:
-        """Decode the columns with some ids from many row values.  Raises CorruptionError, and KeyError for an unknown id."""
-        wanted = [self.layout.columns[self._positions[column_id]] for column_id in columns]
-        return decode_batches(values, {self.layout.layout_id: self.layout}, wanted)
 
     def encode_batch(self, batch: pa.RecordBatch) -> list[bytes]:
         """Encode many rows.  The columns of the batch must be those of the layout, in order and with their exact Arrow types.
@@ -282,41 +273,42 @@ def encoder(refuse_row, bytes_max):
 
 
 def _compile_decoder(shape: HeadShape, positions: Sequence[int | None]) -> Callable[[bytes], tuple[Datum, ...]]:
-    """Compile `decode(value)`: one struct unpack of the head, a check of the tail's length, and one expression for each wanted column."""
-    names, ends = ["layout_id", "nulls"], []
+    """Compile `decode(value)`: one struct unpack of the wanted parts of the head, a check of the tail's length, and their expressions."""
+    head, start = shape.head_bytes, shape.layout_id.to_bytes(LAYOUT_ID_BYTES, "little")
+    letters, names, ends, terms, wanted = [f"<{LAYOUT_ID_BYTES + shape.bitmap_bytes}s"], ["start"], list[str](), {}, set(positions)
     for position, column in enumerate(shape.columns):
+        name = f"v{position}"
         if not shape.is_fixed(position):
-            ends.append(f"e{position}")
-        elif column.kind is Kind.INTERVAL:
-            names += [f"v{position}_months", f"v{position}_days", f"v{position}_nanoseconds"]
-        else:
-            names.append(f"v{position}")
-    terms, previous = {}, "head"
-    for position, column in enumerate(shape.columns):
-        if shape.is_fixed(position):
-            terms[position] = fixed_value(column, f"v{position}")
-        else:
-            raw = f"value[{previous}:head + e{position}]"
+            raw = f"value[{head}{f' + {ends[-1]}' if ends else ''} : {head} + {name}]"
             terms[position] = f"array{position}({raw})" if column.element is not None else tail_value(column, raw)
-            previous = f"head + e{position}"
+            ends.append(name)
+        elif position in wanted:
+            terms[position] = fixed_value(column, name)
+            letters.append(shape.letters[position])
+            names += [f"{name}_months", f"{name}_days", f"{name}_nanoseconds"] if column.kind is Kind.INTERVAL else [name]
+        else:
+            letters.append(f"{struct.calcsize('<' + shape.letters[position])}x")
     plain = "".join("None, " if at is None else f"{terms[at]}, " for at in positions)
     nullable = "".join("None, " if at is None else f"None if bits & {1 << at} else {terms[at]}, " for at in positions)
-    check = f"{' <= '.join(['0', *ends])} == len(value) - head" if ends else "len(value) == head"
     source = f"""
 def decode(value):
     try:
-        {", ".join(names + ends)} = unpack(value)
-        if layout_id != {shape.layout_id} or not {check}:
-            fail("layout or length")
-        if nulls == no_nulls:
-            return ({plain})
-        bits = from_bytes(nulls, "little")
-        return ({nullable})
+        [{", ".join(names + ends)}] = unpack(value)
+        if {f"{' <= '.join(ends)} == len(value) - {head}" if ends else f"len(value) == {head}"}:
+            if start == {start + bytes(shape.bitmap_bytes)!r}:
+                return ({plain})
+            if start[:{LAYOUT_ID_BYTES}] == {start!r}:
+                bits = from_bytes(start, "little") >> {8 * LAYOUT_ID_BYTES}
+                return ({nullable})
+        fail("layout or length")
     except malformed as error:
         raise corruption(value, error) from error
 """
-    scope = {**DECODER_SCOPE, **_array_functions(shape, array_decoder)}
-    scope |= {"unpack": shape.struct.unpack_from, "head": shape.head_bytes, "no_nulls": bytes(shape.bitmap_bytes)}
+    scope = {
+        **DECODER_SCOPE,
+        **_array_functions(shape, array_decoder),
+        "unpack": struct.Struct("".join(letters) + "I" * len(ends)).unpack_from,
+    }
     scope |= {"malformed": (struct.error, ValueError, ArithmeticError), "corruption": functools.partial(_corruption, shape)}
     exec(source, scope)
     return cast(Callable[[bytes], tuple[Datum, ...]], scope["decode"])

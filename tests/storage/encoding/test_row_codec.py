@@ -11,16 +11,7 @@ from hypothesis import strategies as st
 from dsdb.storage.datum import INFINITIES, Datum, Kind
 from dsdb.storage.encoding import row_batches
 from dsdb.storage.encoding.key_codec import KeyCodec, KeyColumn
-from dsdb.storage.encoding.row_arrow import (
-    LayoutColumn,
-    array_to_datums,
-    arrow_to_datums,
-    arrow_type,
-    datums_to_arrow,
-    field_name,
-    has_nul,
-    rows_to_batch,
-)
+from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, arrow_type, datums_to_arrow, field_name, has_nul, rows_to_batch
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for, decode_batches
 from dsdb.storage.errors import CorruptionError, TimeRangeError, UnknownLayoutError, ValueRangeError
 from tests.storage.datum_strategies import COLUMN_SHAPES, column_datums, same_rows, unhurried
@@ -52,7 +43,8 @@ def columns_of(batch: pa.RecordBatch, target: Any) -> Rows:
     for array in batch.columns:
         validate(array)
     assert batch.schema == pa.schema([(field_name(column.column_id), arrow_type(column)) for column in target])
-    by_column = [arrow_to_datums(column, array) for column, array in zip(target, batch.columns)]
+    assert batch.schema.types == list(map(arrow_type, target))
+    by_column = [array_to_datums(column, array) for column, array in zip(target, batch.columns)]
     return list(zip(*by_column)) if by_column else [()] * batch.num_rows
 
 
@@ -80,7 +72,7 @@ def test_rows_round_trip_whole_and_in_part(data: st.DataObject) -> None:
         assert codec.encode(codec.decode(value)) == value
         if layout.columns:
             positions = data.draw(st.lists(st.integers(0, len(row) - 1), max_size=4))
-            assert same_rows(codec.decode_columns(value, positions), [row[position] for position in positions])
+            assert same_rows(codec.decoder(positions)(value), [row[position] for position in positions])
 
 
 @pytest.mark.long
@@ -95,7 +87,7 @@ def test_batch_encoding_equals_encoding_row_by_row(data: st.DataObject) -> None:
     positions = [layout.columns.index(column) for column in wanted]
     decoded = decode_both_ways(values, {7: layout}, wanted)
     assert same_tables(decoded, [[row[position] for position in positions] for row in rows])
-    assert same_tables(columns_of(codec.decode_batch(values, [column.column_id for column in wanted]), wanted), decoded)
+    assert same_tables(columns_of(decode_batches(values, {7: layout}, wanted), wanted), decoded)
     names = [field_name(column.column_id) for column in layout.columns]
     whole = rows_to_batch(layout.columns, names, rows)
     assert same_tables(columns_of(whole, layout.columns), rows)
@@ -134,8 +126,9 @@ def test_datums_and_arrow_arrays_convert_both_ways(shape: Any, data: st.DataObje
     array = datums_to_arrow(column, values)
     validate(array)
     assert array.type == arrow_type(column)
-    assert same_rows(arrow_to_datums(column, array), values)
-    assert same_rows(arrow_to_datums(column, array.slice(1)), values[1:])
+    assert array.type == arrow_type(column)
+    assert same_rows(array_to_datums(column, array), values)
+    assert same_rows(array_to_datums(column, array.slice(1)), values[1:])
 
 
 @unhurried
@@ -144,15 +137,14 @@ def test_malformed_rows_raise_corruption_alone_and_in_batches(data: st.DataObjec
     layout = data.draw(layouts(most=4))
     codec = codec_for(layout)
     good = codec.encode(data.draw(st.tuples(*map(column_datums, layout.columns))))
-    ids = [column.column_id for column in layout.columns]
     for bad in (good[: data.draw(st.integers(0, len(good) - 1))], good + b"\x00", b"\xff" + good[1:]):
         with pytest.raises(CorruptionError):
             codec.decode(bad)
         with pytest.raises(CorruptionError):
-            codec.decode_columns(bad, ())
+            codec.decoder(())(bad)
         for values in ([bad], [good, bad], [bad, good]):
             with pytest.raises(CorruptionError):
-                codec.decode_batch(values, ids)
+                decode_batches(values, {7: layout}, layout.columns)
             with pytest.raises(CorruptionError):
                 row_batches.decode_batches(values, {7: codec.shape}, layout.columns, {})
 
@@ -177,7 +169,7 @@ def test_wrong_end_offsets_raise_corruption(tail: bytes) -> None:
     with pytest.raises(CorruptionError):
         codec.decode(bad)
     with pytest.raises(CorruptionError):
-        codec.decode_batch([good, bad], [1, 2])
+        decode_batches([good, bad], {TWO_TEXTS.layout_id: TWO_TEXTS}, TWO_TEXTS.columns)
     with pytest.raises(CorruptionError):
         row_batches.decode_batches([good, bad], {9: codec.shape}, TWO_TEXTS.columns, {})
 
@@ -359,17 +351,17 @@ def test_bytes_under_a_null_are_not_encoded(stored: LayoutColumn) -> None:
     full = datums_to_arrow(stored, [garbage.get(stored.kind, 7)] * 3)
     array = pa.Array.from_buffers(full.type, 3, [pa.py_buffer(b"\x05"), *full.buffers()[1:]])
     codec = codec_for(RowLayout(layout_id=1, columns=(stored,)))
-    assert codec.encode_batch(pa.record_batch([array], names=["a"])) == [codec.encode((value,)) for value in arrow_to_datums(stored, array)]
+    assert codec.encode_batch(pa.record_batch([array], names=["a"])) == [codec.encode((value,)) for value in array_to_datums(stored, array)]
     keys = KeyCodec([KeyColumn(kind=stored.kind)])
-    assert keys.encode_batch([array]) == [keys.encode((value,)) for value in arrow_to_datums(stored, array)]
+    assert keys.encode_batch([array]) == [keys.encode((value,)) for value in array_to_datums(stored, array)]
 
 
 def test_rows_without_columns_are_counted() -> None:
     codec = codec_for(RowLayout(layout_id=4, columns=()))
     assert codec.encode(()) == b"\x04\0\0\0"
     for many in (3, 300):
-        assert codec.decode_batch([codec.encode(())] * many, []).num_rows == many
-    assert codec_for(TWO_TEXTS).decode_batch([codec_for(TWO_TEXTS).encode(("a", None))] * 2, []).num_rows == 2
+        assert decode_batches([codec.encode(())] * many, {4: codec.layout}, []).num_rows == many
+    assert decode_batches([codec_for(TWO_TEXTS).encode(("a", None))] * 2, {TWO_TEXTS.layout_id: TWO_TEXTS}, []).num_rows == 2
     assert rows_to_batch([], [], [(), ()]).num_rows == 2
 
 
