@@ -195,7 +195,7 @@ class _Write:
     async def run(self, olds: Sequence[Row], rows: Sequence[Row], execution: Execution) -> None:
         """Write rows."""
         if rows:
-            writing = self.compiled.begin(begin_run(execution))
+            writing = self.compiled.beginning()(begin_run(execution))
             await self._steps.all_rows(olds, rows, writing)
             await writing.finish()
 

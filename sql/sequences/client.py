@@ -11,9 +11,10 @@ Invariants (rule 42):
 Not here: the marks (`issuer`), sequences of an open transaction (`own_sequences`), and currval and lastval (`session_state`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
+from itertools import islice
 from typing import Protocol
 
 import trio
@@ -59,15 +60,6 @@ class _Request:
             self.woken.set()
 
 
-@dataclass(slots=True)
-class _Block:
-    """Values that this node keeps: the next `left` ones after a position."""
-
-    counting: Counting
-    position: Position
-    left: int
-
-
 class Sequences:
     """Takes, sets and reads the values of committed sequences.
 
@@ -79,8 +71,8 @@ class Sequences:
         self._route = route
         self._queues: dict[Counting, list[_Request]] = {}
         """The unanswered requests of each sequence.  The first one sends the round."""
-        self._blocks: dict[int, _Block] = {}
-        """By sequence id, the oldest first."""
+        self._blocks: dict[int, tuple[Counting, Iterator[int]]] = {}
+        """The values that this node keeps, by sequence id, the oldest block first."""
 
     async def take(self, sequence: SequenceDescriptor, count: int) -> list[int]:
         """Take the next `count` values.  Raises SequenceLimitError."""
@@ -97,20 +89,17 @@ class Sequences:
         return values
 
     async def _take_cached(self, sequence: SequenceDescriptor, counting: Counting, count: int) -> list[int]:
-        values: list[int] = []
         block = self._blocks.get(sequence.sequence_id)
-        if block is not None and block.counting == counting:
-            values = counting.values(block.position, min(count, block.left))
-            block.position, block.left = counting.after(block.position, len(values)), block.left - len(values)
+        values = [*islice(block[1], count)] if block is not None and block[0] == counting else []
         if missing := count - len(values):
             size = max(missing, min(sequence.cache, BLOCK_VALUES_MAX))
-            position = await self._take(sequence, counting, size)
-            values += counting.values(position, missing)
+            taken = counting.following(await self._take(sequence, counting, size), size)
+            values += islice(taken, missing)
             # This drops a block that another statement may have taken meanwhile, which leaves a gap.
             self._blocks.pop(sequence.sequence_id, None)
             if len(self._blocks) >= BLOCKS_MAX:
                 del self._blocks[next(iter(self._blocks))]
-            self._blocks[sequence.sequence_id] = _Block(counting, counting.after(position, missing), size - missing)
+            self._blocks[sequence.sequence_id] = counting, taken
         return values
 
     async def _take(self, sequence: SequenceDescriptor, counting: Counting, count: int) -> Position:

@@ -1,5 +1,8 @@
 """The arithmetic of sequences: which values follow a position, with any increment, bounds and CYCLE."""
 
+from collections.abc import Iterator
+from itertools import chain, islice, repeat
+
 import msgspec
 
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
@@ -41,13 +44,15 @@ class Counting(msgspec.Struct, frozen=True, array_like=True):
         taken = min(count, room)
         return Position(position.next_value(self.increment) + (taken - 1) * self.increment, True) if taken else position
 
-    def values(self, position: Position, count: int) -> list[int]:
-        """Return the next `count` values; fewer if the sequence ends before."""
+    def following(self, position: Position, count: int) -> Iterator[int]:
+        """Return an iterator over the next `count` values; fewer if the sequence ends before."""
         first = position.next_value(self.increment)
-        values = list(range(first, first + min(count, self.room(position)) * self.increment, self.increment))
-        while self.is_cyclic and len(values) < count:
-            values += self._cycle()[: count - len(values)]
-        return values
+        values = range(first, first + min(count, self.room(position)) * self.increment, self.increment)
+        return islice(chain(values, chain.from_iterable(repeat(self._cycle()))), count) if self.is_cyclic else iter(values)
+
+    def values(self, position: Position, count: int) -> list[int]:
+        """Return them as a list."""
+        return [*self.following(position, count)]
 
     def _cycle(self) -> range:
         if self.increment > 0:

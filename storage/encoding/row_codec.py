@@ -242,14 +242,15 @@ def _compile_encoder(shape: HeadShape) -> Callable[..., Callable[[Sequence[Datum
             terms, zero = [f"array{position}({name})" if column.element is not None else tail_term(column, name)], 'b""'
             tail += (items := [name])
             ends.append(f"(end := {'end + ' if ends else ''}len({name}))")
-        lines.append(f"if {name} is None: nulls += {1 << position}; {' = '.join(items)} = {zero}")
+        lines.append(f"if {name} is None: nulls{position // 8} += {1 << position % 8}; {' = '.join(items)} = {zero}")
         lines += [] if terms == items else [f"else: {', '.join(items)} = {', '.join(terms)}"]
-    head = f"pack({', '.join([str(shape.layout_id), f'nulls.to_bytes({shape.bitmap_bytes}, little)', *fixed, *ends])})"
+    bitmap = [f"nulls{at}" for at in range(shape.bitmap_bytes)]
+    head = f"pack({', '.join([str(shape.layout_id), *bitmap, *fixed, *ends])})"
     lines.append(f"value = {' + '.join([head, *tail])}")
     source = f"""
 def encoder(refuse_row, bytes_max):
     def encode(values):
-        nulls = 0
+        {" = ".join([*bitmap, "0"])}
         try:
             [{", ".join([f"v{position}" for position in range(len(shape.columns))])}] = values
             {_NEXT_LINE.join(lines)}
@@ -258,13 +259,7 @@ def encoder(refuse_row, bytes_max):
         return value if len(value) <= bytes_max else refuse_row(values)
     return encode
 """
-    scope = {
-        **ENCODER_SCOPE,
-        **_array_functions(shape, array_encoder),
-        "pack": shape.struct.pack,
-        "refusals": _REFUSALS,
-        "little": "little",
-    }
+    scope = {**ENCODER_SCOPE, **_array_functions(shape, array_encoder), "pack": shape.struct.pack, "refusals": _REFUSALS}
     exec(source, scope)
     return cast(Callable[..., Callable[[Sequence[Datum]], bytes]], scope["encoder"])
 

@@ -28,7 +28,7 @@ class HeadShape:
         self.letters = [struct_letters(column) for column in self.columns]
         """Struct format of each fixed column; empty for a variable one."""
         self.variable = [position for position, letters in enumerate(self.letters) if not letters]
-        self.struct = struct.Struct(f"<I{self.bitmap_bytes}s{''.join(self.letters)}{'I' * len(self.variable)}")
+        self.struct = struct.Struct(f"<I{self.bitmap_bytes}B{''.join(self.letters)}{'I' * len(self.variable)}")
         self.head_bytes = self.struct.size
         self.offsets: list[int] = []
         """Offset of each fixed column in the head; meaningless for a variable one."""

@@ -77,7 +77,7 @@ class Loading:
     def __init__(self, load: Load, execution: Execution, *, are_new: bool = True) -> None:
         compiled, steps = load.compiled(execution)
         self._columns, self._execution = compiled.columns, execution
-        self._writing = compiled.begin(begin_run(execution))
+        self._writing = compiled.beginning()(begin_run(execution))
         self._writing.is_counted = are_new
         self._propose, self._rest = steps.cut(Phase.COMPLETE)
         self._check, self._store = self._rest.cut(Phase.STORE)

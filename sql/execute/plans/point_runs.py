@@ -73,7 +73,7 @@ class PointRuns:
         else:
             stored.update(zip(keys, await execution.get_for_update(keys, deletes=self._deletes)))
         txn, done, count = execution.txn, 0, 0
-        writing = self._compiled.begin(begin_run(execution))
+        writing = self._compiled.beginning()(begin_run(execution))
         while done < len(runs):
             await trio.lowlevel.checkpoint()
             mark, execution.queue = txn.savepoint(), None

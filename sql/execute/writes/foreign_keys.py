@@ -289,6 +289,7 @@ class _Action:
         write, scalars, given = bind_key_action(target, binder, reference, is_deleted=is_deleted)
         self._compiled, self._deletes = CompiledWrite(write, scalars, no_query), write.command == DELETE
         self._steps = self._compiled.steps(write.actions[0], given)
+        self._beginning = self._compiled.beginning(reads_first=True)
         self._lock = table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)
 
     async def run(self, reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
@@ -314,11 +315,10 @@ class _Action:
         return True
 
     async def _begin(self, execution: Execution) -> Writing:
-        compiled = self._compiled
         execution.session.locks.of_transaction[self._lock] = None
-        if compiled.triggers is not None:
-            await compiled.triggers.begin(execution)
-        return compiled.begin(begin_run(execution), reads_first=True)
+        if self._compiled.triggers is not None:
+            await self._compiled.triggers.begin(execution)
+        return self._beginning(begin_run(execution))
 
 
 def _with_new_key(reference: Reference, row: Row, keys: Mapping[bytes, RemovedKey]) -> Row:

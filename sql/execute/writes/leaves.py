@@ -32,8 +32,8 @@ class LeafSteps(Protocol):
 
     write: Write
 
-    def begin(self, run: Run, reads_first: bool = False) -> Writing:
-        """See `CompiledWrite.begin`."""
+    def beginning(self, *, reads_first: bool = False) -> Callable[[Run], Writing]:
+        """See `CompiledWrite.beginning`."""
 
     def later_steps(self, action: Action, *, is_move: bool = False) -> WriteSteps:
         """See `CompiledWrite.later_steps`."""
@@ -76,7 +76,7 @@ class Leaf(Generic[_CompiledT]):
         """Return the leaf's part of a run."""
         part = whole.parts.get(self.table.table_id)
         if part is None:
-            part = self.compiled.begin(whole.run, whole.reads_first)
+            part = self.compiled.beginning(reads_first=whole.reads_first)(whole.run)
             part.whole, part.is_counted, part.new_keys, part.touched = whole, whole.is_counted, whole.new_keys, whole.touched
             whole.parts[self.table.table_id] = part
             # The statement takes these locks at its end, so that a change of the leaf alone waits for it.

@@ -5,7 +5,7 @@
 
 All that follows from the statement is decided when it is compiled.  The code for an UPDATE of one row is:
 
-    writing = begin(run, reads_first)
+    writing = begin(run)
     rows = …                                       the code of the source
     if rows: await write_rows(rows, rows, writing)
     await writing.finish()
@@ -44,7 +44,7 @@ from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
 from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.sql.plan.operators import Mutate
+from dsdb.sql.plan.operators import Mutate, Values
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -75,6 +75,12 @@ def write_mutate(mutate: Mutate, pipeline: Pipeline, flow: Flow) -> None:
     pipeline.give(rows, flow, is_short=not mutate.write.is_returning or mutate.source.estimate.is_single)
 
 
+def _has_one_row(mutate: Mutate) -> bool:
+    """Tell whether the source gives at most one row, and needs no search."""
+    source = mutate.source
+    return is_in_memory(mutate) and (source.estimate.is_single or (isinstance(source, Values) and len(source.rows) == 1))
+
+
 def _leaves_rows_alone(mutate: Mutate) -> bool:
     """Tell whether a MERGE may leave matched rows unchanged, by conditions that can be evaluated twice."""
     conditions = [mutate.scalars[action.condition] for action in mutate.write.actions if action.condition is not None]
@@ -102,15 +108,15 @@ class _Mutation:
     def emit(self, pipeline: Pipeline) -> str:
         """Write the code that performs the write.  Return the variable with its `Writing`."""
         mutate, source, triggers, conflict = self._mutate, pipeline.source, self._compiled.triggers, self._conflict
-        reads_first = mutate.has_siblings or not self._only_inserts
-        writing = source.assign(f"{source.bind(self._compiled.begin, 'begin')}(run, {reads_first})", "writing")
+        begin = self._compiled.beginning(reads_first=mutate.has_siblings or not self._only_inserts)
+        writing = source.assign(f"{source.bind(begin, 'begin')}(run)", "writing")
         if mutate.has_siblings:
             source.line(f"{writing}.touched = run.shared.setdefault({source.bind(_TOUCHED, 'touched')}, {writing}.touched)")
         if triggers is not None and triggers.before_statement:
             source.line(f"await {source.bind(triggers.begin, 'fire')}(run.execution)")
         if isinstance(conflict, OnConflict):
             source.line(f"if run.execution.next_parameters: await {source.bind(conflict.lock_ahead, 'lock_ahead')}(run.execution)")
-        if is_in_memory(mutate) and mutate.source.estimate.is_single and not mutate.calls_volatile:
+        if _has_one_row(mutate) and not mutate.calls_volatile:
             # One row needs no slices, and nothing reads after it is written.
             pipeline.write(mutate.source, Flow(lambda batch: self._emit_actions(source, pipeline.rows(batch), writing), source.bind(ALL)))
         else:

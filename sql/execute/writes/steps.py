@@ -73,10 +73,10 @@ class CompiledWrite:
         self.positions = write.rules.with_generated(assigned) if assigned else frozenset()
         """Of the columns that its updates may change."""
 
-    def begin(self, run: Run, reads_first: bool = False) -> Writing:
-        """Begin a run.  An AFTER trigger must not fire for a duplicate that only the commit would find."""
-        triggers = self.triggers
-        return Writing(self.write.writer, triggers, run, self.positions, reads_first or (triggers is not None and triggers.has_after))
+    def beginning(self, *, reads_first: bool = False) -> Callable[[Run], Writing]:
+        """Return the function that begins a run.  An AFTER trigger must not fire for a duplicate that only the commit would find."""
+        reads_first = reads_first or (self.triggers is not None and self.triggers.has_after)
+        return partial(Writing, self.write.writer, self.triggers, self.positions, reads_first)
 
     def steps(self, action: Action, given: Sequence[ResultColumn]) -> WriteSteps:
         """Compile an action over rows with some columns, which begin with the old row unless the action inserts."""
@@ -426,7 +426,7 @@ class _ForeignKeys(ColumnStep):
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         news = None if self._command == DELETE else rows
-        positions, changed = set(writing.positions), writing.changed_keys
+        positions, changed = writing.positions, writing.changed_keys
         for reference in () if self._command == DELETE else self._references.parents:
             may_differ = olds is None or not positions.isdisjoint(reference.child_positions)
             if may_differ and await self._references.note_referred(reference, olds, rows, changed):

@@ -17,7 +17,7 @@ Invariants:
   since the source was read, the write fails with 27000.
 """
 
-from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence, Set
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from itertools import chain, compress
 from typing import NamedTuple, Protocol
@@ -74,11 +74,11 @@ class Writing(msgspec.Struct, eq=False):
 
     writer: TableWriter
     triggers: TableTriggers | None
-    run: Run
-    positions: Collection[int] = ()
+    positions: Set[int]
     """Of the columns that its updates set."""
-    reads_first: bool = False
+    reads_first: bool
     """Whether new keys are read before they are written, because the statement may have written them, or has decided by their absence."""
+    run: Run
     source_rows: int = 0
     """Number of the source's rows before those that the steps now have."""
     count: int = 0
@@ -169,22 +169,22 @@ class Writing(msgspec.Struct, eq=False):
             if execution.written_by_nested and self.is_disturbed:
                 await self._check_unchanged(self.olds)
                 known = ()
+            if self.freed and (locked := sorted(set(chain.from_iterable(self.freed.values())))) and execution.is_weak:
+                for begin in range(0, len(locked), CHECKED_KEYS_MAX):
+                    await execution.get_unique(locked[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
             # All keys are read before any is written, because a read would also find these writes.
-            unread = await self._check_unique(known) if self.claimed or self.freed else ()
+            unread = await self._check_claims(known) if self.claimed else ()
             await write_keys(iter(self.writes.items()), unread, execution)
             self.writes.clear()
+            self.freed.clear()
             self.olds.clear()
             self.size_bytes = 0
         if self.referred:
             self._queue_referred(execution)
 
-    async def _check_unique(self, known: Collection[IndexEntries]) -> Collection[bytes]:
+    async def _check_claims(self, known: Collection[IndexEntries]) -> Collection[bytes]:
         """Check that the claimed keys are free.  Return those that the commit must check.  The reads of the others are recorded."""
         execution, claimed, freed, writer = self.run.execution, self.claimed, self.freed, self.writer
-        if freed and execution.is_weak:
-            locked = sorted(set(chain.from_iterable(freed.values())))
-            for begin in range(0, len(locked), CHECKED_KEYS_MAX):
-                await execution.get_unique(locked[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
         txn, is_read = execution.txn, execution.is_in_block or self.reads_first or writer.hides_values
         unread: set[bytes] = set()
         read: list[bytes] = []
@@ -203,7 +203,6 @@ class Writing(msgspec.Struct, eq=False):
                 await check_not_missed([key], txn)
                 raise claimed[key][0].duplicate(claimed[key][1])
         claimed.clear()
-        freed.clear()
         return unread
 
     def _queue_referred(self, execution: Execution) -> None:
