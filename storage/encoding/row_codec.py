@@ -143,7 +143,8 @@ def decode_batches(
     Raises CorruptionError for a malformed value or an unknown layout id.
     """
     if len(values) <= _ONE_BY_ONE_MAX:
-        return _decode_one_by_one(values, layouts, target, defaults or {})
+        rows = [*map(row_decoder(layouts, target, defaults or {}), values)]
+        return rows_to_batch(target, [field_name(column.column_id) for column in target], rows)
     shapes = {layout_id: codec_for(layout).shape for layout_id, layout in layouts.items()}
     return row_batches.decode_batches(values, shapes, target, defaults or {})
 
@@ -181,13 +182,6 @@ def decode_datum(column: LayoutColumn, stored: bytes) -> Datum:
 
 _ONE_BY_ONE_MAX = 64
 """Up to this number of rows, decoding each is faster than array operations, which cost some 0.4 ms for any number of rows."""
-
-
-def _decode_one_by_one(
-    values: Sequence[bytes], layouts: Mapping[int, RowLayout], target: Sequence[LayoutColumn], defaults: Mapping[int, Datum]
-) -> pa.RecordBatch:
-    decode = row_decoder(layouts, target, defaults)
-    return rows_to_batch(target, [field_name(column.column_id) for column in target], [decode(value) for value in values])
 
 
 def _row_reader(codec: RowCodec, target: Sequence[LayoutColumn], defaults: Mapping[int, Datum]) -> Callable[[bytes], tuple[Datum, ...]]:

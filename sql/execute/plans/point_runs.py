@@ -1,6 +1,6 @@
 """Runs an UPDATE or DELETE by primary key for a batch of parameter lists.
 
-    keys of all runs ─▶ lock and read them with one request ─▶ slice by slice: evaluate run by run ▸ write ▸ check foreign keys
+    keys of all runs ─▶ lock and read them with one request ─▶ slice by slice: the steps, run by run ▸ store ▸ check foreign keys
 
 The result is that of single runs, because a run depends only on the rows that it names, and finds them as the earlier runs have left them.
 So each step must be able to join runs (`WriteStep.joins_runs`).
@@ -25,8 +25,9 @@ from dsdb.sql.execute.operators.row_loops import positions_of
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.writes.statement_end import run_queue
-from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
+from dsdb.sql.execute.writes.step_forms import WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
+from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.tree.writes import access_by_keys
@@ -37,7 +38,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
 SLICE_S = 0.001
-"""Time for the evaluation of one slice.  It also limits the memory of the slice's rows.  Writing them takes about as long again."""
+"""Time for the steps of one slice."""
 
 Run: TypeAlias = tuple[Sequence[Datum], Sequence[bytes]]
 """The parameters of a run, and the keys that it names."""
@@ -48,8 +49,7 @@ class PointRuns:
 
     def __init__(self, compiled: CompiledWrite, steps: WriteSteps, access: KeyAccess) -> None:
         write = compiled.write
-        before, self._store = steps.cut(Phase.STORE)
-        self._compute = before.row_function()
+        self._write_rows = steps.rows
         self._compiled, self._target, self._deletes = compiled, write.target, write.deletes
         self._keys_of = access.key_finder()
         self._filters = [compile_scalar(condition, positions_of(write.names)) for condition in access.residual]
@@ -78,8 +78,7 @@ class PointRuns:
             await trio.lowlevel.checkpoint()
             mark, execution.queue = txn.savepoint(), None
             try:
-                evaluated, olds, news, changed = self._evaluate(runs[done:], stored)
-                await self._store.rows(olds, news, writing)
+                evaluated, changed = await self._take_steps(runs[done:], stored, writing)
                 await writing.store()
                 if execution.queue is not None:
                     await run_queue(execution)
@@ -88,7 +87,7 @@ class PointRuns:
                 break
             finally:
                 txn.release(mark)
-            done, count = done + evaluated, count + len(olds)
+            done, count = done + evaluated, writing.count
             if len(stored) < len(keys):
                 # Later slices may name the same rows.
                 stored.update(zip(changed, await txn.get(changed)))
@@ -110,27 +109,25 @@ class PointRuns:
             await pause(part)
         return {key: value for key, value in stored.items() if key not in missed} if filters else stored
 
-    def _evaluate(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None]) -> tuple[int, list[Row], list[Row], list[bytes]]:
-        """Evaluate the first runs as one slice.  Return their number, the old and the new rows, and their keys.  Raises SqlErrors."""
-        decode, filters, deletes = self._target.rows.decode, self._filters, self._deletes
-        has_parents = bool(self._target.table.foreign_keys)
-        olds, news = list[Row](), list[Row]()
+    async def _take_steps(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None], writing: Writing) -> tuple[int, list[bytes]]:
+        """Give the rows of the first runs to the steps, as one slice.  Return the number of these runs, and the changed keys."""
+        decode, filters, has_parents = self._target.rows.decode, self._filters, bool(self._target.table.foreign_keys)
         changed: dict[bytes, Row | None] = {}
         now = trio.lowlevel.current_clock().current_time
         until, count = now() + SLICE_S, 0
         for parameters, keys in runs:
             if has_parents and not changed.keys().isdisjoint(keys):
                 break
+            writing.run.values = parameters
             for key in keys:
                 old = changed[key] if key in changed else None if (value := stored[key]) is None else decode(value)
                 if old is not None and (not filters or all(holds(old, parameters) is True for holds in filters)):
-                    olds.append(old)
-                    news.append(new := self._compute(old, parameters))
-                    changed[key] = None if deletes else new
+                    [new] = await self._write_rows((old,), (old,), writing)
+                    changed[key] = None if self._deletes else new
             count += 1
             if now() > until:
                 break
-        return count, olds, news, list(changed)
+        return count, list(changed)
 
 
 def point_runs(query: WholeQuery) -> PointRuns | None:

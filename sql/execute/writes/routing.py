@@ -13,10 +13,8 @@ Invariants:
 - Rows come back in the order in which they were given.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
+from collections.abc import Sequence
 from itertools import compress
-from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -25,14 +23,13 @@ import trio
 from dsdb.sql.bind.writes.bound_write import Action, Write
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
-from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, concerning
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.leaves import Leaf, Leaves
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Rows, WriteSteps
-from dsdb.sql.execute.writes.writing import Spooled, Writing
+from dsdb.sql.execute.writes.writing import MOVING, Writing
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.column_changes import datum_rows, table_batch
@@ -42,8 +39,6 @@ from dsdb.sql.table.table_rows import Row
 
 ROUTED_ROWS = 8_192
 """Rows whose leaves are found between two checkpoints."""
-_MOVING = 0
-"""Stands for the leaf of updated rows that leave theirs."""
 
 
 def within_bounds(write: Write, row: Row) -> Row:
@@ -63,7 +58,7 @@ async def descended(tree: PartitionTree, operands: Sequence[pa.Array], goal: int
     return np.concatenate(found)
 
 
-def check_stays(leaves: Leaves[Any], leaf: Leaf[Any], row: Row) -> None:
+def check_stays(leaves: Leaves, leaf: Leaf, row: Row) -> None:
     """Check that the BEFORE INSERT triggers of a leaf have left a row within its bounds.  Raises FeatureNotSupportedError."""
     if not stays(leaves, leaf, row):
         raise FeatureNotSupportedError(
@@ -72,7 +67,7 @@ def check_stays(leaves: Leaves[Any], leaf: Leaf[Any], row: Row) -> None:
         )
 
 
-def stays(leaves: Leaves[Any], leaf: Leaf[Any], row: Row) -> bool:
+def stays(leaves: Leaves, leaf: Leaf, row: Row) -> bool:
     """Tell whether a changed row of a leaf still belongs there."""
     whole, bounds = leaf.whole_row(row), leaves.write.bounds
     return leaves.keys.tree.descend(leaves.keys.values(whole, ())).table_id == leaf.table.table_id and (
@@ -92,7 +87,7 @@ def _has_generated(tree: PartitionTree) -> bool:
 class Route(ColumnStep):
     """The step for one action."""
 
-    def __init__(self, leaves: Leaves[Any], action: Action, *, is_row_by_row: bool, shares_table: bool) -> None:
+    def __init__(self, leaves: Leaves, action: Action, *, is_row_by_row: bool, shares_table: bool) -> None:
         write, keys = leaves.write, leaves.keys
         self._leaves, self._write, self._keys, self._command = leaves, write, keys, action.command
         self._number = next(at for at, each in enumerate(write.actions) if each is action)
@@ -123,7 +118,7 @@ class Route(ColumnStep):
                 made.update(zip(places, await self._in_leaf(leaf, self._command, own_olds, own, writing)))
         return [made[at] for at in sorted(made)]
 
-    async def _in_leaf(self, leaf: Leaf[Any], command: str, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+    async def _in_leaf(self, leaf: Leaf, command: str, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         """Run all steps of a command in a leaf.  Return rows of the partitioned table."""
         complete, rest = leaf.steps(self._number, command)
         rows = await complete.rows(olds, rows, part := leaf.part_of(writing))
@@ -131,13 +126,13 @@ class Route(ColumnStep):
             check_stays(self._leaves, leaf, rows[0])
         return await self._finished(leaf, rest, olds, rows, part)
 
-    async def _finished(self, leaf: Leaf[Any], steps: WriteSteps, olds: Rows, rows: Rows, part: Writing) -> Rows:
+    async def _finished(self, leaf: Leaf, steps: WriteSteps, olds: Rows, rows: Rows, part: Writing) -> Rows:
         assert part.whole is not None, "a part"
         rows = await steps.rows(olds, rows, part) if rows else rows
         part.whole.waiting[part] = None
         return list(map(leaf.whole_row, rows))
 
-    async def _updated(self, leaf: Leaf[Any], olds: Rows, rows: Rows, writing: Writing) -> Rows:
+    async def _updated(self, leaf: Leaf, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         """Update rows of a leaf, which they may leave."""
         complete, rest = leaf.steps(self._number, UPDATE)
         rows = await complete.rows(olds, rows, part := leaf.part_of(writing))
@@ -167,13 +162,10 @@ class Route(ColumnStep):
                 is_lost |= await self._descended(bounds, rows, writing) != self._write.table.table_id
             for row in datum_rows(self._write.target.rows.layout.columns, rows.filter(is_lost)[:1]):
                 self._keys.leaf_of(within_bounds(self._write, row))
-            found = np.where(found == news, found, _MOVING)
-        if (spooled := writing.spooled) is not None:
-            if self not in spooled.writes:
-                spooled.writes[self] = _SpooledRows(partial(self._write_spooled, writing), spooled)
-            await spooled.writes[self].add(
-                olds if self._command == UPDATE else None, rows if olds is None or self._command == UPDATE else olds, found
-            )
+            found = np.where(found == news, found, MOVING)
+        if writing.spooled is not None:
+            arrays = [*(() if olds is None else olds.columns), *(() if self._command == DELETE else rows.columns)]
+            await writing.spooled.add(self._write_spooled, arrays, found)
             writing.count += rows.num_rows
         return rows
 
@@ -182,10 +174,10 @@ class Route(ColumnStep):
         values = ColumnValues([rule.bound for rule in keys.rules], columns, [rule.compiled for rule in keys.rules])
         return await descended(keys.tree, await values.of(rows, writing.run), self._write.table.table_id if keys is not self._keys else 0)
 
-    async def _write_spooled(self, writing: Writing, table_id: int, rows: pa.Table) -> None:
+    async def _write_spooled(self, table_id: int, rows: pa.Table, writing: Writing) -> None:
         """Write all rows of one leaf.  Those of an UPDATE have the old columns before the new ones."""
         width, has_olds = len(self._write.names), self._command != INSERT
-        leaf = None if table_id == _MOVING else self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution)
+        leaf = None if table_id == MOVING else self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution)
         is_many = rows.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX or rows.nbytes > bulk_limits.BLOCK_BYTES_MIN
         if leaf is not None and is_many and all(each.has_columns for each in leaf.steps(self._number, self._command)):
             part, own = leaf.part_of(writing), leaf.compiled.write.target.rows
@@ -204,31 +196,3 @@ class Route(ColumnStep):
                 await self._routed([row[:width] for row in both] if has_olds else (), [row[-width:] for row in both], writing)
                 await trio.lowlevel.checkpoint()
             await writing.store()
-
-
-class _SpooledRows:
-    """Implements `LaterWrite`.  write: takes the id of a leaf, and all its rows."""
-
-    def __init__(self, write: Callable[[int, pa.Table], Awaitable[None]], spooled: Spooled) -> None:
-        self._write, self._spooled = write, spooled
-        self._part: SpoolPart | None = None
-        self._pieces: dict[int, list[tuple[int, int]]] = {}
-        """By leaf: the offset and the length of each run of its rows."""
-        self._count = 0
-
-    async def add(self, olds: Batch | None, rows: Batch, leaf_ids: Numbers) -> None:
-        arrays = [*(() if olds is None else olds.columns), *rows.columns]
-        batch = pa.record_batch(arrays, names=list(map(str, range(len(arrays)))))
-        self._part = self._part or self._spooled.stack.enter_context(self._spooled.spool.part(batch.schema))
-        ids, counts = np.unique(leaf_ids, return_counts=True)
-        await self._part.add(batch if len(ids) == 1 else batch.take(np.argsort(leaf_ids, kind="stable")))
-        for table_id, count in zip(ids.tolist(), counts.tolist()):
-            self._pieces.setdefault(table_id, []).append((self._count, count))
-            self._count += count
-
-    async def finish(self) -> None:
-        assert self._part is not None, "it has got a batch"
-        table = self._part.table()
-        # Rows that move come last, so that they find the unique keys which the others have given up.
-        for table_id in sorted(self._pieces, key=lambda number: (number == _MOVING, number)):
-            await self._write(table_id, pa.concat_tables([table.slice(*piece) for piece in self._pieces[table_id]]))

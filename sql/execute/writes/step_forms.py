@@ -38,7 +38,6 @@ from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.table.table_rows import Row
-from dsdb.storage.datum import Datum
 from dsdb.storage.python_source import Source
 
 Rows: TypeAlias = Sequence[Row]
@@ -64,12 +63,11 @@ class Phase(enum.IntEnum):
 class RowCode:
     """Writes the row forms of some steps into a function of `olds`, `rows` and `writing`.
 
-    has_olds: the steps get old rows.  is_heavy: values are so large that scalars are evaluated in a thread.  Without
-    is_looping, the function has only one `old` and `row`.
+    has_olds: the steps get old rows.  is_heavy: values are so large that scalars are evaluated in a thread.
     """
 
-    def __init__(self, source: Source, *, has_olds: bool = True, is_heavy: bool = False, is_looping: bool = True) -> None:
-        self.source, self._is_heavy, self._is_looping = source, is_heavy, is_looping
+    def __init__(self, source: Source, *, has_olds: bool = True, is_heavy: bool = False) -> None:
+        self.source, self._is_heavy = source, is_heavy
         self._header = "for old, row in zip(olds, rows)" if has_olds else "for row in rows"
         self._loop: ExitStack | None = None
         self._is_changed = False
@@ -79,7 +77,7 @@ class RowCode:
 
     def for_each_row(self, cost: int = 1) -> Source:
         """Return the source, for statements that read `old`, `row` and `parameters`.  cost: about the number of values that they use."""
-        if self._loop is None and self._is_looping:
+        if self._loop is None:
             self.source.line("made = []")
             self._loop = ExitStack()
             self._loop.enter_context(self.source.block(self._header))
@@ -94,7 +92,7 @@ class RowCode:
     def values(self, scalars: "Scalars") -> str:
         """Evaluate scalars for each row, and return the expression of their tuple."""
         source = self.source
-        if not self._is_looping or (scalars.are_quick and not (self._is_heavy and scalars.may_be_heavy)):
+        if scalars.are_quick and not (self._is_heavy and scalars.may_be_heavy):
             return ScalarWriter(self.for_each_row(len(scalars.nodes)), [("row", scalars.positions)]).row(scalars.nodes)
         self.end_loop()
         values = source.assign(f"iter(await {source.bind(scalars.of_rows, 'evaluate')}(rows, run))", "values")
@@ -128,10 +126,7 @@ class WriteStep:
     is_row_by_row = False
     """Whether each row must take all steps before the next one begins, because users' code sees the order."""
     joins_runs = False
-    """Whether the runs of an UPDATE or DELETE may take it together, with the same outcome (`plans.point_runs`).
-
-    Before phase STORE, that is a step which only computes a row of a row and the parameters.
-    """
+    """Whether the runs of an UPDATE or DELETE may be stored together after it, with the same outcome (`plans.point_runs`)."""
 
     def emit(self, code: RowCode) -> None:
         """Write the row form."""
@@ -190,16 +185,6 @@ class WriteSteps:
         code.end_loop()
         source.line("return rows")
         function: RowStep = source.function()
-        return function
-
-    def row_function(self) -> Callable[[Row, Sequence[Datum]], Row]:
-        """Compile steps before phase STORE that join runs, as a function of an old row and the parameters."""
-        source = Source("compute_row", "old, parameters")
-        source.line("row = old")
-        for step in self.steps:
-            step.emit(RowCode(source, is_looping=False))
-        source.line("return row")
-        function: Callable[[Row, Sequence[Datum]], Row] = source.function()
         return function
 
     async def all_rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:

@@ -139,7 +139,7 @@ class CompiledWrite:
             yield Phase.STORE, _Show(command, to_writes=self._shares_table, to_functions=self._calls_volatile)
         # Constraints between rows hold at the end of the statement, so their steps only queue keys.
         if write.writer.references is not None and (command != INSERT or write.table.foreign_keys):
-            yield Phase.STORE, _Moved(write.writer.references) if is_move else _ForeignKeys(write.writer.references, command, changeable)
+            yield Phase.STORE, _ForeignKeys(write.writer.references, command, changeable, is_move=is_move)
         for index in indexes:
             if index.is_deferrable and command != DELETE:
                 yield Phase.STORE, _DeferrableKey(index, self.positions)
@@ -392,10 +392,14 @@ class _Show(WriteStep):
 
 
 class _ForeignKeys(ColumnStep):
-    """Queues the keys that rows newly refer to, and the referenced ones that they lose (`foreign_keys`)."""
+    """Queues the keys that rows newly refer to, and the referenced ones that they lose (`foreign_keys`).
 
-    def __init__(self, references: TableReferences, command: str, changeable: Collection[int]) -> None:
+    is_move: the deleted rows leave their leaf.  It gets their new versions, so that foreign keys see an update.
+    """
+
+    def __init__(self, references: TableReferences, command: str, changeable: Collection[int], *, is_move: bool) -> None:
         self._references, self._command, self._changeable = references, command, changeable
+        self._is_move, self.has_columns = is_move, not is_move
         # An update of a referenced key changes a unique key, which `_Store` tells.
         self.joins_runs = command != DELETE or not references.has_children
 
@@ -421,7 +425,8 @@ class _ForeignKeys(ColumnStep):
             source.line(f"run.execution.session.locks.of_transaction[{source.bind(checking_lock(reference.parent), 'lock')}] = None")
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        self._references.note_removed(olds, None if self._command == DELETE else rows, writing.changed_keys)
+        news = None if self._command == DELETE and not self._is_move else rows
+        self._references.note_removed(olds, news, writing.changed_keys, is_move=self._is_move)
         return rows
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
@@ -433,17 +438,6 @@ class _ForeignKeys(ColumnStep):
                 writing.run.execution.session.locks.of_transaction[checking_lock(reference.parent)] = None
         if olds is not None:
             self._references.note_removed_rows(olds, news, positions, changed)
-        return rows
-
-
-class _Moved(WriteStep):
-    """Queues the referenced keys of rows that leave their leaf.  It gets the new rows, so that foreign keys see an update."""
-
-    def __init__(self, references: TableReferences) -> None:
-        self._references = references
-
-    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        self._references.note_removed(olds, rows, writing.changed_keys, is_move=True)
         return rows
 
 

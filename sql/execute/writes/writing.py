@@ -17,16 +17,18 @@ Invariants:
   since the source was read, the write fails with 27000.
 """
 
-from collections.abc import AsyncIterator, Collection, Iterator, Sequence, Set
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence, Set
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from itertools import chain, compress
-from typing import NamedTuple, Protocol
+from typing import TypeAlias
 
 import msgspec
+import numpy as np
 import pyarrow as pa
 import trio
 
-from dsdb.sql.duckdb.engine.spool import Spool
+from dsdb.sql.duckdb.engine.spool import Spool, SpoolPart
 from dsdb.sql.errors import SqlError, TriggeredChangeError
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, with_counted
@@ -43,6 +45,12 @@ from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter
 
+MOVING = 0
+"""Stands for the leaf of updated rows that leave theirs."""
+
+_WriteLeaf: TypeAlias = "Callable[[int, pa.Table, Writing], Awaitable[None]]"
+"""Takes the id of a leaf, and all its rows."""
+
 
 class _StoreError(Exception):
     """Carries the error of an earlier row through a trigger's function, whose handlers must not catch it."""
@@ -51,22 +59,32 @@ class _StoreError(Exception):
         self.error = error
 
 
-class LaterWrite(Protocol):
-    """A write that buffers its batches until the last one."""
+class Spooled:
+    """The batches of a write to a partitioned table, by their step and their leaf.  files: closes their files."""
 
-    async def add(self, olds: pa.RecordBatch | None, rows: pa.RecordBatch, leaf_ids: Numbers) -> None:
+    def __init__(self, spool: Spool, files: ExitStack) -> None:
+        self._spool, self._files = spool, files
+        self._kept: dict[_WriteLeaf, tuple[SpoolPart, dict[int, list[slice]]]] = {}
+        """For each step its rows, and where those of each leaf are."""
+        self._counts = Counter[_WriteLeaf]()
+
+    async def add(self, write: _WriteLeaf, arrays: Sequence[pa.Array], leaf_ids: Numbers) -> None:
         """Keep a batch, given the leaf of each row."""
+        batch = pa.record_batch(arrays, names=list(map(str, range(len(arrays)))))
+        if write not in self._kept:
+            self._kept[write] = self._files.enter_context(self._spool.part(batch.schema)), {}
+        (part, pieces), (ids, counts) = self._kept[write], np.unique(leaf_ids, return_counts=True)
+        await part.add(batch if len(ids) == 1 else batch.take(np.argsort(leaf_ids, kind="stable")))
+        for table_id, count in zip(ids.tolist(), counts.tolist()):
+            pieces.setdefault(table_id, []).append(slice(self._counts[write], self._counts[write] + count))
+            self._counts[write] += count
 
-    async def finish(self) -> None:
-        """Write all rows."""
-
-
-class Spooled(NamedTuple):
-    """The batches of a write to a partitioned table.  stack: closes their files; writes: by the step that has added them."""
-
-    spool: Spool
-    stack: ExitStack
-    writes: dict[object, LaterWrite]
+    async def finish(self, writing: "Writing") -> None:
+        """Write all rows.  Those that move come last, so that they find the unique keys which the others have given up."""
+        for write, (part, pieces) in self._kept.items():
+            table = part.table()
+            for table_id in sorted(pieces, key=lambda number: (number == MOVING, number)):
+                await write(table_id, pa.concat_tables([table[piece] for piece in pieces[table_id]]), writing)
 
 
 class Writing(msgspec.Struct, eq=False):
@@ -120,7 +138,7 @@ class Writing(msgspec.Struct, eq=False):
     parts: "dict[int, Writing]" = {}
     waiting: "dict[Writing, None]" = {}
     """Of such a write: its parts by the ids of their leaves, and those that have rows to store."""
-    spooled: "Spooled | None" = None
+    spooled: Spooled | None = None
     """Within its `by_columns`: takes the batches."""
     _is_watched: bool = False
     """Whether a trigger has run statements.  Then each row is stored immediately, so that its error comes before the next trigger."""
@@ -227,11 +245,10 @@ class Writing(msgspec.Struct, eq=False):
         """Let the column forms store batches.  deletes: they may delete rows."""
         if self.writer.table.partition_key is not None:
             with ExitStack() as stack:
-                spooled = self.spooled = Spooled(self.run.execution.services.engine.spool(), stack, {})
+                spooled = self.spooled = Spooled(self.run.execution.services.engine.spool(), stack)
                 yield
                 self.spooled = None
-                for write in spooled.writes.values():
-                    await write.finish()
+                await spooled.finish(self)
             return
         async with open_changes(self.writer, self.run.execution, self.positions, deletes, self.reads_first) as self.changes:
             yield
