@@ -7,10 +7,13 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 from unittest.mock import patch
 
+from dsdb.kv.lock_requests import LockedReadRequest
+from dsdb.kv.requests import ReadRequest, ScanRequest
 from dsdb.rpc.frames import FrameKind
 from dsdb.rpc.method import Method
 from dsdb.rpc.send_queue import SendQueue
 from dsdb.store.replica.replica import Replica
+from dsdb.store.requests.local_reads import LocalReads
 from dsdb.store.requests.request_server import RequestServer
 
 MESSAGES, REQUESTS, COMMANDS = "messages", "requests", "Raft commands"
@@ -26,7 +29,7 @@ def counting() -> Iterator[Callable[[], Counter[str]]]:
     methods = {each.number: each.name for module in modules for each in vars(module).values() if type(each) is Method}
 
     def counted(owner: type, name: str, counter: Counter[Any], kind_of: Callable[[Any], object]) -> Any:
-        method, may_decline = getattr(owner, name), name.startswith("try_")
+        method, may_decline = getattr(owner, name), owner is LocalReads or name.startswith("try_")
 
         def call(self: object, first: object, *rest: object, **options: object) -> object:
             result = method(self, first, *rest, **options)
@@ -49,7 +52,13 @@ def counting() -> Iterator[Callable[[], Counter[str]]]:
         stack.enter_context(counted(Replica, "propose", commands, type))
         for name in ("try_start", "serve"):
             stack.enter_context(counted(RequestServer, name, requests, type))
+        for name, kind in (("read", ReadRequest), ("scan", ScanRequest), ("lock", LockedReadRequest)):
+            stack.enter_context(counted(LocalReads, name, requests, _always(kind)))
         yield read
+
+
+def _always(kind: type) -> Callable[[object], type]:
+    return lambda _: kind
 
 
 def kinds_of(counts: Mapping[str, int], what: str) -> Counter[str]:

@@ -83,7 +83,7 @@ from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig
 from dsdb.tls.credentials import NodeCredentials
-from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
+from dsdb.txn import ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters, attempt_ids
 from dsdb.txn.locking.deadlocks import DeadlockDetector
 from dsdb.txn.notifications.delivery import NotificationDelivery
 from dsdb.txn.notifications.removal import NotificationRemoval
@@ -190,7 +190,8 @@ class NodeParts:
         self.transactions = TransactionFactory(
             router=self.router,
             oracle=self.oracle,
-            attempts=AttemptIds(node_id, own.started_ms),
+            local=self.store.local_reads,
+            attempts=attempt_ids(node_id, own.started_ms),
             cleaner=self.cleaner,
             heartbeats=self.lock_heartbeats,
             counters=self.txn_counters,

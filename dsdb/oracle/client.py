@@ -85,7 +85,7 @@ class OracleClient:
         self._heard_at = -math.inf
         """… and when, by this node's clock."""
         self._issued_at = -math.inf
-        """When this node last got a fresh timestamp for a read, or from another node."""
+        """When this node last got a fresh timestamp from another node."""
         self._line: TimeLine | None = None
         """From the last reply of another node."""
 
@@ -123,7 +123,10 @@ class OracleClient:
 
     def recent(self) -> Timestamp | None:
         """Return an issued timestamp that is about a second old at most, without a message; None if this node knows none."""
-        return self._latest if self._clock.now() - self._issued_at < RECENT_S else self.fresh_nowait()
+        since = self._clock.now() - RECENT_S
+        if self._issuer.issued_at > since:
+            return self._issuer.latest if self._issuer.latest > self._latest else self._latest
+        return self._latest if self._issued_at > since else self.fresh_nowait()
 
     @property
     def store_id(self) -> StoreId | None:

@@ -13,6 +13,7 @@ Invariants (rule 1):
 """
 
 import logging
+import math
 from typing import Protocol
 
 import trio
@@ -77,9 +78,11 @@ class Issuer:
     def __init__(self, system_range: SystemRange, clock: Clock) -> None:
         self._system_range = system_range
         self._clock = clock
-        self._term: int | None = None  # the term of the lease to which `_next` and `_limit` belong
+        self._term = 0  # the term of the lease to which `_next` and `_limit` belong; 0 before the first
         self._next = 0  # the lowest timestamp not issued yet
         self.latest = MIN_TIMESTAMP  # the highest timestamp issued here
+        self.issued_at = -math.inf  # when `latest` was issued, to a millisecond, by the steady clock
+        self._paced_ms: int | None = None  # the wall clock when `_next` last caught up with the physical part
         self._limit = 0  # the committed mark; all issued timestamps are below it
         self._physical_ms = 0.0  # the physical part of timestamps, in milliseconds since the epoch
         self._physical_at = clock.now()  # when `_physical_ms` was last updated, by the steady clock
@@ -106,31 +109,32 @@ class Issuer:
     def issue_nowait(self, count: int = 1) -> Timestamp | None:
         """Issue `count` consecutive timestamps and return the first, or None if this node cannot at once.
 
-        They end just below a multiple of SPACING, and follow fractions of a millisecond, so the last one has room below it (rule 58).
+        They end just below a multiple of SPACING, so the last one has room below it (rule 58).
         """
         term = self._system_range.lease_term(SYSTEM_RANGE)
-        if term is None or term != self._term:
-            if term is not None:
-                self._raise_wanted.set()
+        if term is None:
             return None
-        now_ms = self._advance()
-        left_ms = (self._limit >> COUNTER_BITS) - now_ms
+        if term == self._term and ((wall_ms := self._clock.wall_ms()) == self._paced_ms or self._pace(wall_ms)):
+            last = (self._next + count - 1) | (SPACING - 1)
+            if last < self._limit:
+                self._next, self.latest = last + 1, Timestamp(last)
+                return Timestamp(last - count + 1)
+        self._raise_wanted.set()
+        return None
+
+    def _pace(self, wall_ms: int) -> bool:
+        """Let the next timestamp catch up with the physical part, once in a millisecond.  Return False if it must wait for the mark."""
+        left_ms = (self._limit >> COUNTER_BITS) - self._advance(wall_ms)
         if left_ms < RESERVE_MS - LATE_MS and not self._is_stuck:
             # An idle oracle does not raise its mark.  The first write after a pause waits for a new mark, or its rows would seem older than
             # they are.
-            self._raise_wanted.set()
-            return None
+            return False
         # While the mark cannot be raised, for instance because all disks are full, continue just below the old one, so that reads work.
-        first = max(self._next, min(int(self._physical_ms * 2**COUNTER_BITS), self._limit - (RESERVE_MS << COUNTER_BITS)))
-        first += -(first + count) % SPACING
-        if first + count > self._limit:
-            self._raise_wanted.set()
-            return None
-        self._next = first + count
-        self.latest = Timestamp(self._next - 1)
+        self._next = max(self._next, min(int(self._physical_ms * 2**COUNTER_BITS), self._limit - (RESERVE_MS << COUNTER_BITS)))
+        self._paced_ms, self.issued_at = wall_ms, self._physical_at
         if left_ms < MARK_LOW_MS:
             self._raise_wanted.set()
-        return Timestamp(first)
+        return True
 
     async def issue(self, count: int, *, timeout_s: float) -> Timestamp:
         """Issue timestamps, and wait for the first mark of a lease if necessary.  Raises KvError NotLeaseholder, Unavailable."""
@@ -172,21 +176,21 @@ class Issuer:
                 self._physical_ms = float(self._clock.wall_ms())  # the first start of a cluster
             self._physical_at = self._clock.now()
             self._line_start = self._clock.wall_ms(), int(self._physical_ms)
-        ahead_ms = max(self._advance(), to_milliseconds(Timestamp(floor)) + 1) + MARK_AHEAD_MS
+        ahead_ms = max(self._advance(self._clock.wall_ms()), to_milliseconds(Timestamp(floor)) + 1) + MARK_AHEAD_MS
         reply = await self._system_range.raise_mark(RaiseMarkRequest(SYSTEM_RANGE, from_milliseconds(ahead_ms)))
         if self._system_range.lease_term(SYSTEM_RANGE) != term:
             return
         if term != self._term:
             log.info("issuing timestamps above %d, term %d", floor, term)
             self._term, self._next = term, max(floor, self._next)
-        self._limit = max(self._limit, reply.mark)
+        self._limit, self._paced_ms = max(self._limit, reply.mark), None
 
-    def _advance(self) -> int:
+    def _advance(self, wall_ms: int) -> int:
         """Update the physical part and return it in milliseconds."""
         now = self._clock.now()
         elapsed_ms = max(now - self._physical_at, 0.0) * 1000
         self._physical_at = now
-        gap_ms = self._clock.wall_ms() - self._physical_ms
+        gap_ms = wall_ms - self._physical_ms
         # Run faster while behind the wall clock and at half speed while ahead of it, so that the two meet without a jump.
         self._physical_ms += min(max(gap_ms, elapsed_ms * AHEAD_FACTOR), elapsed_ms * STEP_FACTOR)
         return int(self._physical_ms)

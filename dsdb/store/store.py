@@ -14,8 +14,7 @@ Invariants:
 
 import logging
 import random
-from bisect import bisect_right
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import NoReturn
 
 import trio
@@ -60,6 +59,7 @@ from dsdb.store.reports.old_versions import OldVersions
 from dsdb.store.reports.range_load import LoadMonitor
 from dsdb.store.reports.replica_reports import ReplicaReporter, ReplicaStatus, status_of
 from dsdb.store.requests.describe import describe
+from dsdb.store.requests.local_reads import LocalReads
 from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.shared.closed_timestamps import ClosedTimestampReceiver
 from dsdb.store.shared.context import StoreContext
@@ -127,8 +127,8 @@ class Store(LoopEvents):
         self._replicas: dict[RangeId, Replica] = {}
         self._leaseholders: dict[RangeId, Replica] = {}
         """Replicas here whose lease has begun and, as far as this store knows, not ended; `holds_lease` tells for sure."""
-        self._by_start: list[tuple[bytes, RangeId]] | None = None
-        """Start keys of the replicas' spans, ascending; None when it must be rebuilt."""
+        self.local_reads = LocalReads(self._context, self._replicas)
+        self.descriptors_from = self.local_reads.descriptors_from
         self._loop = RaftLoop(self._context, self._replicas, disk, transport, self)
         self._context.closed_receiver = ClosedTimestampReceiver(self._refresh_closed)
         self.closed_timestamps = ClosedTimestampExchange(self._context, self._replicas, self._leaseholders, self._loop, incarnation)
@@ -199,7 +199,7 @@ class Store(LoopEvents):
     def _add(self, replica: Replica) -> None:
         self._replicas[replica.range_id] = replica
         self._context.to_clean_up.add(replica.range_id)
-        self._by_start = None
+        self.local_reads.forget_replicas()
 
     # ---- Running ----
 
@@ -344,7 +344,7 @@ class Store(LoopEvents):
 
     def on_descriptor(self, replica: Replica) -> None:
         """Pass on a new applied descriptor."""
-        self._by_start = None
+        self.local_reads.forget_replicas()
         self._context.note_applied(replica.range_id)
         self.ticker.on_descriptor(replica)
         self.closed_timestamps.note_change(replica.range_id)
@@ -413,7 +413,7 @@ class Store(LoopEvents):
         def end() -> None:
             log.info("range %d: replica %d was removed from store %d", replica.range_id, replica.replica_id, self.identity.store_id)
             self._replicas.pop(replica.range_id, None)
-            self._by_start = None
+            self.local_reads.forget_replicas()
             self._context.to_report.add(replica.range_id)
             self._loop.forget(replica.range_id)
             self.ticker.forget(replica.range_id)
@@ -426,7 +426,7 @@ class Store(LoopEvents):
 
     def on_snapshot_switched(self, replica: Replica, batch: WriteBatch, ready: Ready) -> Callable[[], None]:
         """Put the switch to a received Raft snapshot into the batch."""
-        self._by_start = None
+        self.local_reads.forget_replicas()
         incoming = replica.incoming
         ended = [] if incoming is None else self.merges.absorbed(incoming.header.descriptor)
         ends = [self.on_removed(other, batch) for other in ended]
@@ -504,15 +504,6 @@ class Store(LoopEvents):
     def descriptors(self) -> list[RangeDescriptor]:
         """Return the applied descriptors of all replicas here, by range id.  May be called from another thread."""
         return [replica.descriptor for _, replica in sorted(self._replicas.items())]
-
-    def descriptors_from(self, key: bytes) -> Iterator[RangeDescriptor]:
-        """Yield the applied descriptors of the replicas here that end after a key, by start key."""
-        if self._by_start is None:
-            self._by_start = sorted((replica.descriptor.start_key, range_id) for range_id, replica in self._replicas.items())
-        first = bisect_right(self._by_start, key, key=lambda entry: entry[0]) - 1
-        for _, range_id in map(self._by_start.__getitem__, range(max(first, 0), len(self._by_start))):
-            if (descriptor := self.descriptor(range_id)) is not None and descriptor.end_key > key:
-                yield descriptor
 
     def live_leaseholder_hint(self, range_id: RangeId) -> StoreId | None:
         """Return the store that probably serves a range; None also if it has been silent for as long as a promise lasts."""

@@ -8,12 +8,11 @@ from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
 from dsdb.txn.cleanup.janitor import Janitor
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.factory import AttemptIds, TransactionFactory
+from dsdb.txn.factory import TransactionFactory, attempt_ids
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.transaction import KvTransaction, StageTransaction
 
 __all__ = [
-    "AttemptIds",
     "ConflictResolver",
     "Janitor",
     "KvTransaction",
@@ -23,4 +22,5 @@ __all__ = [
     "TransactionFactory",
     "TxnCleaner",
     "TxnCounters",
+    "attempt_ids",
 ]

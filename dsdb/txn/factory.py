@@ -1,6 +1,7 @@
 """Creates the transactions of a node."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import count, repeat
 
 import msgspec
 
@@ -14,23 +15,16 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.notifications.sending import Announcement, NotificationSender
+from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sampling import TxnSampler
 from dsdb.txn.sender import BUDGET_S, RETRY_BUDGET_MIN_S, Sender
 from dsdb.txn.transaction import KvTransaction
 from dsdb.txn.writes import TxnServices
 
 
-class AttemptIds:
-    """Creates ids that no other start of any node creates: node id, start time in milliseconds, counter."""
-
-    def __init__(self, node_id: NodeId, started_ms: int) -> None:
-        self._prefix = node_id.to_bytes(3, "big") + started_ms.to_bytes(7, "big")
-        self._counter = 0
-
-    def make(self) -> AttemptId:
-        """Return a new id."""
-        self._counter += 1
-        return AttemptId(self._prefix + self._counter.to_bytes(6, "big"))
+def attempt_ids(node_id: NodeId, started_ms: int) -> Iterator[AttemptId]:
+    """Return ids that no other start of any node creates: node id (3 bytes), start time in milliseconds (7), counter (6)."""
+    return map(AttemptId, map(int.to_bytes, count((node_id << 104 | started_ms << 48) + 1), repeat(16)))
 
 
 class TransactionFactory:
@@ -41,10 +35,11 @@ class TransactionFactory:
         *,
         router: Router,
         oracle: OracleClient,
-        attempts: AttemptIds,
+        attempts: Iterator[AttemptId],
         cleaner: TxnCleaner,
         heartbeats: LockHeartbeats,
         counters: TxnCounters,
+        local: LocalRanges,
         limits: TxnLimits | None = None,
         worker: Offload | None = None,
         has_publications: Callable[[], bool] = lambda: False,
@@ -58,6 +53,7 @@ class TransactionFactory:
         self.sampler = TxnSampler()
         self.notifier = NotificationSender(lambda: oracle.latest, announce)
         self._services = TxnServices(
+            local=local,
             counters=counters,
             cleaner=cleaner,
             heartbeats=heartbeats,
@@ -65,7 +61,7 @@ class TransactionFactory:
             worker=worker,
             has_publications=has_publications,
             notifier=self.notifier,
-            new_attempt=attempts.make,
+            new_attempt=attempts.__next__,
         )
 
     @property
@@ -87,7 +83,7 @@ class TransactionFactory:
         sampler = self.sampler
         sampler.countdown -= 1
         sample = None if sampler.countdown else sampler.begin(is_retry=start_ts is not None)
-        return KvTransaction(self._services, sender, self._attempts.make(), read_ts, start_ts, sample)
+        return KvTransaction(self._services, sender, next(self._attempts), read_ts, start_ts, sample)
 
     async def fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle.  Raises RangeUnavailableError."""

@@ -5,7 +5,7 @@
       └──── a scan goes on in another range, a reply was cut, a range was split, or own deletions have hidden rows ◀──┘
 
 A read without a timestamp takes one from the oracle.  If another node is the oracle and leads one of the ranges, the first round asks only
-that range, whose reply brings the timestamp.  A round that this node's store serves without a wait never yields to the event loop.
+that range, whose reply brings the timestamp.  Small reads that this node's own store serves without a wait need no round (`LocalRanges`).
 
 Invariants:
 - All keys and spans are read at the same timestamp.  If none was given, the oracle issued it after the read began (rule 5).
@@ -17,7 +17,7 @@ Invariants:
 from collections.abc import Sequence
 from functools import partial
 from itertools import filterfalse
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias, TypeVar
 
 import msgspec
 import trio
@@ -26,6 +26,7 @@ from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId
+from dsdb.kv.lock_requests import LockMode
 from dsdb.kv.requests import ReadRequest, ScanReply, ScanRequest
 from dsdb.ranges.cache import CachedRange
 from dsdb.ranges.router import FirstTry
@@ -48,6 +49,23 @@ T = TypeVar("T")
 ScanAsked: TypeAlias = tuple[Span, int | None, bool, bool]
 """The arguments of a `Cursor` after its overlay."""
 _Read: TypeAlias = tuple[CachedRange, ReadRequest | ScanRequest]
+
+
+class LocalRanges(Protocol):
+    """The ranges that this node leads.  Each call returns None if the read needs a request after all, and then has taken no lock."""
+
+    def read(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None) -> list[bytes | None] | None:
+        """Read a few keys, as a ReadRequest does."""
+
+    def scan(
+        self, span: Span, ts: Timestamp, attempt: AttemptId | None, sequence: int | None, rows_max: int, reverse: bool, only_keys: bool
+    ) -> ScanReply | None:
+        """Read the first rows of a span, as a ScanRequest does."""
+
+    def lock(
+        self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int
+    ) -> list[bytes | None] | None:
+        """Lock and read a few keys (ascending), as a LockedReadRequest does."""
 
 
 class Cursor(msgspec.Struct, eq=False):
@@ -98,16 +116,15 @@ class RangeReads(msgspec.Struct, eq=False):
     _sequence: int | None = None
     """As in `ReadRequest`."""
     _expected: ExpectedLookups = None
-    _ahead: RowsAhead = msgspec.field(default_factory=RowsAhead)
+    ahead: RowsAhead | None = None
+    """The rows that were read ahead, before and by this read."""
     _cuts: int = 0
     """The last so many rounds have met a split."""
 
     async def get(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """Return the values of some keys, at least one.  Raises KvError."""
         sender, owner, is_many, keys_max = self._sender, self._owner, len(keys) > FEW_ITEMS, READ_KEYS_MAX
-        if self.ts is None:
-            self.ts = sender.oracle.fresh_nowait()
-        found = self._ahead.values_of(keys) if self.ts is not None and self.ts == self._ahead.ts else {}
+        found = self.ahead.values_of(keys) if self.ahead is not None and self.ts == self.ahead.ts else {}
         rest = sorted(set(keys).difference(found))
         while part := rest[:ROUND_KEYS_MAX]:
             groups = sender.router.cached_groups(part) or await sender.router.group_keys_by_range(part)
@@ -133,10 +150,8 @@ class RangeReads(msgspec.Struct, eq=False):
     async def scan(self, cursors: list[Cursor]) -> None:
         """Run scans, at least one and none of them empty, to their ends.  Raises KvError."""
         router = self._sender.router
-        if self.ts is None:
-            self.ts = self._sender.oracle.fresh_nowait()
-        elif self.ts == self._ahead.ts:
-            cursors = list(filter(self._needs_request, cursors))
+        if self.ahead is not None and self.ts == self.ahead.ts:
+            cursors = list(filter(partial(_needs_request, self.ahead), cursors))
         while cursors:
             # The next piece of a scan is its part in its first range, or in its last one if it runs backwards.
             pieces: dict[CachedRange, dict[Cursor, Span]] = {}
@@ -156,11 +171,6 @@ class RangeReads(msgspec.Struct, eq=False):
                     if not cursor.take(piece, part):
                         ended.add(cursor)
             cursors = list(filterfalse(ended.__contains__, cursors))
-
-    def _needs_request(self, cursor: Cursor) -> bool:
-        """Give a new scan the rows that were read ahead, and tell whether it must go on."""
-        reply = self._ahead.scan_reply_for(cursor.span, cursor.limit, cursor.reverse)
-        return reply is None or cursor.take(cursor.span, reply)
 
     def _scan_of(self, group: tuple[CachedRange, dict[Cursor, Span]]) -> _Read:
         """Return the request for the pieces of some scans in one range."""
@@ -206,9 +216,12 @@ class RangeReads(msgspec.Struct, eq=False):
         else:
             self._cuts = 0
         for reply in filter(None, replies):
-            self.ts = reply.ts
+            if self.ts is None:
+                # Later transactions of this gateway must count as younger (rule 30).
+                self.ts = reply.ts
+                sender.oracle.observe_fresh(reply.ts)
             if reply.ahead is not None:
-                self._ahead.take(reply.ts, reply.ahead)
+                self.ahead = RowsAhead(reply.ts, reply.ahead) if self.ahead is None else self.ahead.joined(reply.ts, reply.ahead)
         return replies
 
     async def _finish_round(self, reads: Sequence[_Read], firsts: Sequence[FirstTry | None]) -> list[Any]:
@@ -227,6 +240,12 @@ class RangeReads(msgspec.Struct, eq=False):
         if self._cuts == CUTS_MAX:
             raise KvError(Unavailable("ranges were split too often during a read"))
         return [None if isinstance(result, KvError) else result for result in results]
+
+
+def _needs_request(ahead: RowsAhead, cursor: Cursor) -> bool:
+    """Give a new scan the rows that were read ahead, and tell whether it must go on."""
+    reply = ahead.scan_reply_for(cursor.span, cursor.limit, cursor.reverse) if cursor.reached is None else None
+    return reply is None or cursor.take(cursor.span, reply)
 
 
 def _unless_split(request: ReadRequest | ScanRequest, asked: RangeDescriptor, desc: RangeDescriptor) -> ReadRequest | ScanRequest:

@@ -45,10 +45,12 @@ from dsdb.txn.isolation.checks import Check
 from dsdb.txn.isolation.read_snapshot import CACHED_KEYS_MAX, ReadSnapshot
 from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
 from dsdb.txn.isolation.weak_level import WeakLevel
+from dsdb.txn.locking.row_locks import TxnLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import changes_collected_error, future_read_error
-from dsdb.txn.range_reads import Cursor, RangeReads, ScanAsked
+from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, RangeReads, ScanAsked
 from dsdb.txn.read_spans import UnrecordedReadSpans
+from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.writes import TxnWrites
 
 MOVES_MAX = 20
@@ -56,6 +58,7 @@ MOVES_MAX = 20
 
 _WAITS = {wait: LockWait(wait.value) for wait in RowWait}
 _MODES = {strength: LockMode(strength) for strength in LockStrength}
+_KEY_SHARE, _SKIP, _READ_COMMITTED = LockStrength.KEY_SHARE, RowWait.SKIP, Isolation.READ_COMMITTED
 _NO_CONTEXT = contextlib.nullcontext()
 _Locked: TypeAlias = dict[bytes, tuple[bool, bytes | None]]
 """For each key whether it is locked, and its value."""
@@ -64,7 +67,7 @@ _Locked: TypeAlias = dict[bytes, tuple[bool, bytes | None]]
 class _LockOptions(msgspec.Struct, frozen=True, gc=False):
     """The terms of a locking read.  timeout_s: limits each wait for other holders."""
 
-    wait: LockWait
+    wait: RowWait
     timeout_s: float | None
     strength: LockStrength
 
@@ -80,7 +83,7 @@ class TxnReads(TxnWrites, eq=False):
     """None under SERIALIZABLE."""
     _expected: ExpectedLookups = None
     """For the next read."""
-    _ahead: RowsAhead = msgspec.field(default_factory=RowsAhead)
+    _ahead: RowsAhead | None = None
     """Not used after a flush, because these rows lack the flushed writes."""
     skipping_ts: Timestamp | None = None
     """The read timestamp at the first `note_skipping`."""
@@ -206,34 +209,52 @@ class TxnReads(TxnWrites, eq=False):
         if self._flushed is not None or self._past is not None:
             await (self._undo_flushed() if self._past is None else self.read_timestamp())
         snapshot, expected, self._expected = self._snapshot, self._expected, None
-        found: dict[bytes, bytes | None] = {}
-        for key in self._buffer.by_key.keys() & keys if self._buffer.by_key else ():
-            if (write := self._buffer.get(key, mark)) is not None:
-                found[key] = write.value
-        asked, known = list(filterfalse(found.__contains__, keys)) if found else keys, snapshot.values
-        # The snapshot has the values of the newest flushed writes, which a reader at a mark may not see.
-        if not asked or ((mark is None or self._flushed is None) and all(map(known.__contains__, asked))):
-            return list(map(found.get, keys, map(known.get, keys)))
+        asked, found = keys, None
+        if snapshot.values or self._buffer.by_key:
+            found = self._known_values(keys, mark)
+            asked = list(filterfalse(found.__contains__, keys)) if found else keys
+        if not asked:
+            return list(map(found.__getitem__, keys)) if found else []
         if self._sample is not None:
             self._sample.note_read(asked, expected is not None, is_lookup=True)
-        owner, ahead = self.attempt if self._past is None else None, self._ahead if self._flushed is None else RowsAhead()
-        reads = RangeReads(self._sender, owner, snapshot.ts, None if mark is None else mark.sequence, expected, ahead)
-        try:
-            stored = await reads.get(asked)
-        except KvError as error:
-            raise self.port_error(error) from error
-        assert reads.ts is not None
-        if snapshot.ts is None:
-            self._set_read_ts(snapshot, reads.ts)
-        elif snapshot.ts != reads.ts:
-            # Another read of the transaction has set the timestamp meanwhile.
-            stored = dict(zip(asked, await self.get(asked, mark, is_recorded=is_recorded)))
-            is_recorded = False
+        if (ts := snapshot.ts) is None and (ts := self._sender.oracle.fresh_nowait()) is not None:
+            self._set_read_ts(snapshot, ts)
+        owner, sequence = self.attempt if self._past is None else None, None if mark is None else mark.sequence
+        values = self._services.local.read(asked, ts, owner, sequence) if ts and len(asked) <= FEW_ITEMS else None
+        if values is None:
+            reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None)
+            try:
+                stored = await reads.get(asked)
+            except KvError as error:
+                raise self.port_error(error) from error
+            if self._adopt(reads, snapshot):
+                values = list(map(stored.__getitem__, asked))
+            else:
+                values, is_recorded = await self.get(asked, mark, is_recorded=is_recorded), False
         if is_recorded:
-            snapshot.note_rows(stored)
+            snapshot.note_rows(asked, values)
             if mark is not None and self._flushed is not None:
                 snapshot.values.clear()
-        return list(map((stored | found if found else stored).__getitem__, keys))
+        return list(map((found | dict(zip(asked, values))).__getitem__, keys)) if found else values
+
+    def _known_values(self, keys: Sequence[bytes], mark: Mark | None) -> dict[bytes, bytes | None]:
+        """Return the values of those keys that the transaction has written, or has read at its timestamp."""
+        # The snapshot has the values of the newest flushed writes, which a reader at a mark may not see.
+        known, buffer, found = self._snapshot.values if mark is None or self._flushed is None else {}, self._buffer, {}
+        for key in known.keys() & keys if known else ():
+            found[key] = known[key]
+        for key in buffer.by_key.keys() & keys if buffer.by_key else ():
+            if (write := buffer.get(key, mark)) is not None:
+                found[key] = write.value
+        return found
+
+    def _adopt(self, reads: RangeReads, snapshot: ReadSnapshot) -> bool:
+        """Take over the timestamp of a finished read, and its rows ahead.  Return False if another read has set a different one."""
+        assert reads.ts is not None
+        self._ahead = reads.ahead
+        if snapshot.ts is None:
+            self._set_read_ts(snapshot, reads.ts)
+        return snapshot.ts == reads.ts
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows.  The commit checks that these still have one, and that the others are unchanged (rule 38)."""
@@ -264,24 +285,28 @@ class TxnReads(TxnWrites, eq=False):
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
         if self._flushed is not None:
             await self._undo_flushed()
-        weak, written = self._weak, self._buffer.by_key
+        weak, written, ask = self._weak, self._buffer.by_key, _LockOptions(wait, timeout_s, strength)
         rest = sorted(set(keys).difference(written))
-        ask = _LockOptions(_WAITS[wait], timeout_s, strength)
         try:
-            if weak is None or (self._snapshot is weak.statement and strength is not LockStrength.KEY_SHARE):
+            if weak is None or (self._snapshot is weak.statement and strength is not _KEY_SHARE):
                 found = await self._lock(rest, ask, self._snapshot)
             else:
                 found = await self._lock_weakly(rest, ask, weak)
-            if strength is LockStrength.UPDATE and len(rest) < len(keys) and self._locks is not None and self._locks.has_weaker:
-                modes = {key: LockMode.UPDATE for key in keys if key in written}
-                found |= dict.fromkeys(await self._locks.lock(modes, ask.wait, ask.timeout_s, self._latest_savepoint), (False, None))
+            if len(rest) < len(keys):
+                await self._lock_written(list(filterfalse(found.__contains__, keys)), ask, found)
         except KvError as error:
             raise self.port_error(error) from error
-        if wait is RowWait.SKIP:
+        if wait is _SKIP:
             self.note_skipping()
-        for key in filterfalse(found.__contains__, keys):
-            found[key] = True, written[key].value
         return list(map(found.__getitem__, keys))
+
+    async def _lock_written(self, keys: Sequence[bytes], ask: _LockOptions, found: _Locked) -> None:
+        """Add keys that the transaction has written to the result of a locking read.  Raises KvError."""
+        for key in keys:
+            found[key] = True, self._buffer.by_key[key].value
+        if ask.strength is LockStrength.UPDATE and self._locks is not None and self._locks.has_weaker:
+            skipped = await self._locks.lock(dict.fromkeys(keys, LockMode.UPDATE), _WAITS[ask.wait], ask.timeout_s, self._latest_savepoint)
+            found |= dict.fromkeys(skipped, (False, None))
 
     async def lock_many(self, parts: KeyParts, *, wait: RowWait, timeout_s: float | None, strength: LockStrength, is_checked: bool) -> None:
         """Lock keys without reading them; see `dsdb.sql.ports.transactions.Transaction.lock_many`."""
@@ -338,49 +363,66 @@ class TxnReads(TxnWrites, eq=False):
 
     async def _lock(self, rest: list[bytes], ask: _LockOptions, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
-        moves, weak, locks, found = 0, self._weak, self._own_locks(), _Locked()
+        moves, weak, locks, found = 0, self._weak, self._locks or self._own_locks(), _Locked()
         if self._flushed is None and not (locks.granted if weak is None else weak.held).keys().isdisjoint(rest):
             found = self._locked_before(rest, ask.strength, snapshot)
             rest = list(filterfalse(found.__contains__, rest))
         if self._sample is not None:
             self._sample.note_read(rest)
         while rest:
-            current, may_borrow = snapshot or ReadSnapshot(), False
-            if weak is not None and weak.isolation is Isolation.READ_COMMITTED:
-                if snapshot is None and self._snapshot is not weak.statement and not moves:
-                    # For a constraint.  The leaseholder reports a row that was created or removed since the statement began.
-                    current.ts = weak.statement.ts
-                may_borrow = weak.statement.ts is None and weak.may_borrow and self._flushed is None
-            ts = current.ts
-            earlier = current.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None else None
-            count, reply = await locks.read(
-                rest, ts, ask.wait, ask.timeout_s, _MODES[ask.strength], self._latest_savepoint, may_borrow, earlier
-            )
-            if earlier is not None and reply.ts != ts and isinstance(reply, LockedReadReply):
-                if current.ts != ts or current.reads.few_keys(EARLIER_KEYS_MAX) != earlier:
-                    continue  # the transaction has read more meanwhile, which the leaseholder has not refreshed
-                self._set_read_ts(current, reply.ts)
-            if isinstance(reply, NewerReply):
+            current = snapshot or ReadSnapshot()
+            if snapshot is None and not moves and weak is not None and weak.isolation is _READ_COMMITTED:
+                # For a constraint, the leaseholder reports a row that was created or removed since the statement began.
+                current.ts = None if self._snapshot is weak.statement else weak.statement.ts
+            ts = current.ts or self._sender.oracle.fresh_nowait()
+            values = locks.read_free(self._services.local, rest, ts, _MODES[ask.strength], self._latest_savepoint) if ts else None
+            if ts and values is not None:
+                if current.ts is None:
+                    self._set_read_ts(current, ts)
+                keys, rest = rest, []
+                found.update(zip(keys, zip(repeat(True), values)))
+            elif isinstance(reply := await self._ask_for_locks(locks, rest, ask, current), LockedReadReply):
+                ts, group, rest = reply.ts, rest[: len(reply.values)], rest[len(reply.values) :]
+                found.update(zip(group, zip(reply.locked, reply.values)))
+                keys, values = list(compress(group, reply.locked)), list(compress(reply.values, reply.locked))
+            else:
                 moves += 1
                 if moves > MOVES_MAX:
                     raise TransactionRetryError("other transactions changed locked rows too often", rest[0])
                 await self._move_read_ts(current, reply.ts, rest[0])
                 continue
+            if snapshot is not None:
+                snapshot.note_rows(keys, values)
+            if weak is not None:
+                weak.note_locked(keys, values, ts, snapshot)
+                if weak.may_borrow:
+                    weak.note_held(keys, values, ask.strength)
+            elif len(locks.granted) + len(keys) <= CACHED_KEYS_MAX:
+                locks.granted |= dict.fromkeys(keys, ask.strength)
+        return found
+
+    async def _ask_for_locks(
+        self, locks: TxnLocks, keys: Sequence[bytes], ask: _LockOptions, snapshot: ReadSnapshot
+    ) -> LockedReadReply | NewerReply:
+        """Send a request for the first keys, and give the snapshot the timestamp of its reply.  Raises KvError."""
+        weak = self._weak
+        may_borrow = weak is not None and weak.may_borrow and weak.statement.ts is None and self._flushed is None
+        while True:
+            ts = snapshot.ts
+            earlier = snapshot.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None else None
+            wait, mode = _WAITS[ask.wait], _MODES[ask.strength]
+            reply = await locks.read(keys, ts, wait, ask.timeout_s, mode, self._latest_savepoint, may_borrow, earlier)
+            if isinstance(reply, NewerReply) or reply.ts == ts:
+                return reply
+            if earlier is not None and (snapshot.ts != ts or snapshot.reads.few_keys(EARLIER_KEYS_MAX) != earlier):
+                continue  # the transaction has read more meanwhile, which the leaseholder has not refreshed
             if weak is not None and reply.is_borrowed:
                 weak.borrowed = max(weak.borrowed, reply.ts)
-            elif current.ts is None:
-                self._set_read_ts(current, reply.ts)
-            group, rest = rest[:count], rest[count:]
-            found.update(zip(group, zip(reply.locked, reply.values)))
-            locked, values = list(compress(group, reply.locked)), list(compress(reply.values, reply.locked))
-            current.note_rows(dict(zip(locked, values)))
-            if weak is not None:
-                weak.note_locked(locked, values, reply.ts, snapshot)
-                if weak.may_borrow:
-                    weak.note_held(locked, values, ask.strength)
-            elif len(locks.granted) + len(locked) <= CACHED_KEYS_MAX:
-                locks.granted |= dict.fromkeys(locked, ask.strength)
-        return found
+            elif earlier is not None or snapshot.ts is None:
+                # Later transactions of this gateway must count as younger (rule 30).
+                self._sender.oracle.observe_fresh(reply.ts)
+                self._set_read_ts(snapshot, reply.ts)
+            return reply
 
     def _locked_before(self, keys: list[bytes], strength: LockStrength, snapshot: ReadSnapshot | None) -> _Locked:
         """Read the keys that the transaction has locked before, without a request.  If a lock was lost, the commit still finds a change."""
@@ -388,16 +430,16 @@ class TxnReads(TxnWrites, eq=False):
         if weak is None:
             granted, known = self._own_locks().granted, self._snapshot.values
             return {key: (True, known[key]) for key in keys if key in granted and granted[key] >= strength and key in known}
-        is_query = strength is LockStrength.KEY_SHARE and self._snapshot is weak.statement
+        is_query = strength is _KEY_SHARE and self._snapshot is weak.statement
         held = {} if is_query else weak.held_values(keys, strength)
         if snapshot is not None:
-            snapshot.note_rows(held)
+            snapshot.note_rows(list(held), held.values())
         return dict(zip(held, zip(repeat(True), held.values())))
 
     async def _lock_weakly(self, keys: list[bytes], ask: _LockOptions, weak: WeakLevel) -> _Locked:
         """Lock keys below SERIALIZABLE, under KEY SHARE or within `checked`."""
         current, statement, is_repeatable = self._snapshot, weak.statement, weak.isolation is Isolation.REPEATABLE_READ
-        if ask.strength is LockStrength.KEY_SHARE:
+        if ask.strength is _KEY_SHARE:
             found = await self._lock(keys, ask, None)
             if current is statement:
                 # A query must not return a row that is gone, nor under REPEATABLE READ a newer one.
@@ -493,29 +535,30 @@ class TxnReads(TxnWrites, eq=False):
         if self._flushed is not None or self._past is not None:
             await self.begin_read([scan[0] for scan in scans])
         snapshot, expected, self._expected = self._snapshot, self._expected, None
-        found, wanted = [], []
+        owner, sequence = self.attempt if self._past is None else None, None if mark is None else mark.sequence
+        ts, found, wanted, unfinished = snapshot.ts, [], [], []
         for scan in scans:
-            cursor = Cursor(self._buffer.overlay(scan[:1], mark), *scan)
+            cursor, (span, limit, reverse) = Cursor(self._buffer.overlay(scan[:1], mark), *scan), scan[:3]
             found.append(cursor.rows)
-            if cursor.limit != 0 and cursor.span.start < cursor.span.end:
-                wanted.append(cursor)
-        if not wanted:
-            return found
-        owner, ahead = self.attempt if self._past is None else None, self._ahead if self._flushed is None else RowsAhead()
-        reads = RangeReads(self._sender, owner, snapshot.ts, None if mark is None else mark.sequence, expected, ahead)
-        try:
-            await reads.scan(wanted)
-        except KvError as error:
-            raise self.port_error(error) from error
-        assert reads.ts is not None
-        if snapshot.ts is None:
-            self._set_read_ts(snapshot, reads.ts)
-        elif snapshot.ts != reads.ts:
-            # Another read of the transaction has set the timestamp meanwhile.
-            return await self.scan_many(scans, mark)
+            if limit == 0 or span.start >= span.end:
+                continue
+            wanted.append(cursor)
+            if ts is None and (ts := self._sender.oracle.fresh_nowait()) is not None:
+                self._set_read_ts(snapshot, ts)
+            reply = self._services.local.scan(span, ts, owner, sequence, limit or SCAN_ROWS_MAX, reverse, cursor.only_keys) if ts else None
+            if reply is None or cursor.take(span, reply):
+                unfinished.append(cursor)
+        if unfinished:
+            reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None)
+            try:
+                await reads.scan(unfinished)
+            except KvError as error:
+                raise self.port_error(error) from error
+            if not self._adopt(reads, snapshot):
+                return await self.scan_many(scans, mark)
         for cursor in wanted:
             snapshot.reads.add(cursor.covered())
-        if self._sample is not None:
+        if self._sample is not None and wanted:
             self._sample.note_read([row[0] for rows in found for row in rows] or [scans[0][0].start], expected is not None)
         return found
 
@@ -561,8 +604,6 @@ class TxnReads(TxnWrites, eq=False):
     # ---- Snapshots ----
 
     def _set_read_ts(self, snapshot: ReadSnapshot, ts: Timestamp) -> None:
-        # Another node may have issued it.  Later transactions of this gateway must still count as younger (rule 30).
-        (self._sender.oracle.observe_fresh if self._past is None else self._sender.oracle.observe)(ts)
         snapshot.ts, snapshot.taken_at_s = ts, self._sender.now()
         if self._weak is not None:
             self._weak.note_timestamp(ts, snapshot.taken_at_s)

@@ -60,6 +60,7 @@ class Scene:
             if not (isinstance(request, kind) and trio.lowlevel.in_trio_task() and is_session(trio.lowlevel.current_task())):
                 return try_start(request)
             store.try_start = try_start
+            del store.local_reads.read
             started = store.try_start(request)
             if isinstance(started, Pending):
                 started.when_settled(lambda _: held.settle(started.result()))
@@ -68,7 +69,7 @@ class Scene:
             return gate
 
         await self.wait_asleep()
-        store.try_start = start
+        store.try_start, store.local_reads.read = start, lambda *_: None
         await self.client.say(message)
         reply = await held.wait()
         return lambda error=None: gate.settle(reply) if error is None else gate.reject(error)

@@ -113,7 +113,7 @@ def leases_are_not_checked(patch: pytest.MonkeyPatch) -> None:
 
 def reads_leave_no_trace(patch: pytest.MonkeyPatch) -> None:
     """Point reads are not noted in the timestamp cache, so later writes may go below them."""
-    patch.setattr(TimestampCache, "note_key", lambda self, key, ts, attempt: None)
+    patch.setattr(TimestampCache, "note_keys", lambda self, keys, ts, attempt: None)
 
 
 def syncs_do_nothing(patch: pytest.MonkeyPatch) -> None:

@@ -38,7 +38,7 @@ from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.store import SnapshotHeader, Store, StoreConfig, StoreFrame, StoreIdentity
 from dsdb.store.identity import BOOTSTRAP_TS, write_identity
 from dsdb.store.state.stored_state import INITIAL_INDEX, INITIAL_TERM, Applied, ReplicatedState, encode_descriptor, put_new_replica
-from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
+from dsdb.txn import ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters, attempt_ids
 from dsdb.txn.locking.deadlocks import WAITS, DeadlockDetector
 from tests.checkers.history import Violation
 from tests.sim.protocol_network import HostDied, Network, Wire
@@ -187,7 +187,8 @@ class SimNode:
         self.transactions = TransactionFactory(
             router=router,
             oracle=self.oracle,
-            attempts=AttemptIds(node_id, host.starts),
+            local=store.local_reads,
+            attempts=attempt_ids(node_id, host.starts),
             cleaner=self.cleaner,
             heartbeats=self.heartbeats,
             counters=self.counters,

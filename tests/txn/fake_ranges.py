@@ -64,7 +64,7 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
 from dsdb.rpc import Peers
 from dsdb.storage.keys import KEY_MAX, SYSTEM_END, Span, key_after, point_span
-from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
+from dsdb.txn import ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters, attempt_ids
 from dsdb.txn.limits import TxnLimits
 
 NODE, STORE = NodeId(1), StoreId(1)
@@ -540,6 +540,11 @@ class Link:
 
     try_start = try_serve
 
+    def read(self, *_: object) -> None:
+        return None
+
+    scan = lock = read
+
     async def serve(self, request: Request) -> Reply:
         self.messages_left -= 1
         if self.is_dead:
@@ -594,7 +599,8 @@ class Gateway:
         self.transactions = TransactionFactory(
             router=self.router,
             oracle=oracle,
-            attempts=AttemptIds(NodeId(number), number),
+            local=link,
+            attempts=attempt_ids(NodeId(number), number),
             cleaner=self.cleaner,
             heartbeats=LockHeartbeats(self.router, oracle),
             counters=self.counters,

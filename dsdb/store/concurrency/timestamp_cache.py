@@ -14,7 +14,7 @@ Sans-I/O: plain values in and out.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TypeAlias
 
 from dsdb.kv.ids import AttemptId
@@ -49,18 +49,20 @@ class TimestampCache:
         if ts > self.low:
             self.low = ts
 
-    def note_key(self, key: bytes, ts: Timestamp, attempt: AttemptId | None) -> None:
-        """Record the read of a key."""
-        points = self._points
-        current = points.get(key)
-        if current is None or ts > current[0]:
-            points[key] = (ts, attempt)
-            if ts > self._points_ts:
-                self._points_ts = ts
-            if len(points) > self._points_max:
-                self._turn_generation()
-        elif ts == current[0] and attempt != current[1]:
-            points[key] = (ts, None)
+    def note_keys(self, keys: Iterable[bytes], ts: Timestamp, attempt: AttemptId | None) -> None:
+        """Record the reads of some keys."""
+        points, reading = self._points, (ts, attempt)
+        if ts > self._points_ts:
+            self._points_ts = ts
+            for key in keys:
+                points[key] = reading
+        else:
+            for key in keys:
+                current = points.setdefault(key, reading)
+                if current != reading and current[0] <= ts:
+                    points[key] = reading if current[0] < ts else (ts, None)
+        if len(points) > self._points_max:
+            self._turn_generation()
 
     def _turn_generation(self) -> None:
         self.raise_low(self._older_ts)
@@ -73,32 +75,27 @@ class TimestampCache:
         if start >= end or ts <= self.low:
             return
         if end == start + b"\x00":
-            self.note_key(start, ts, attempt)
+            self.note_keys((start,), ts, attempt)
             return
-        starts, readings = self._starts, self._readings
-        first = self._cut(start, 0)
-        last = self._cut(end, first)
-        # Equal neighbours are joined, in place.
-        kept = first
-        for index in range(first, last):
-            merged = _newest(readings[index], (ts, attempt))
-            if kept == first or readings[kept - 1] != merged:
-                starts[kept], readings[kept] = starts[index], merged
-                kept += 1
-        if kept < last:
-            del starts[kept:last], readings[kept:last]
+        starts, readings, reading = self._starts, self._readings, (ts, attempt)
+        first, last = bisect_left(starts, start), bisect_right(starts, end)
+        new_starts = [start]
+        new_readings: list[Reading | None] = [reading]
+        # Only the segments with reads at or above this one stay.  Equal neighbours are joined.
+        for index in range(bisect_right(starts, start, first) - 1, bisect_left(starts, end, first)):
+            old = readings[index] if index >= 0 else None
+            merged = reading if old is None or old[0] < ts or old == reading else old if old[0] > ts else (ts, None)
+            if merged != new_readings[-1]:
+                if starts[index] <= start:
+                    new_readings[0] = merged
+                else:
+                    new_starts.append(starts[index])
+                    new_readings.append(merged)
+        new_starts.append(end)
+        new_readings.append(readings[last - 1] if last else None)
+        starts[first:last], readings[first:last] = new_starts, new_readings
         if len(starts) > self._spans_max:
             self._shrink_spans()
-
-    def _cut(self, key: bytes, lowest: int) -> int:
-        """Start a segment at `key`, and return its index, which is known to be at least `lowest`."""
-        # The end of a short span nearly always follows its start at once.
-        is_next = lowest + 1 < len(self._starts) and self._starts[lowest] < key <= self._starts[lowest + 1]
-        index = lowest + 1 if is_next else bisect_left(self._starts, key, lowest)
-        if index == len(self._starts) or self._starts[index] != key:
-            self._starts.insert(index, key)
-            self._readings.insert(index, self._readings[index - 1] if index else None)
-        return index
 
     def _shrink_spans(self) -> None:
         """Drop the older half of the segments, and raise the low water accordingly."""
@@ -151,11 +148,3 @@ def _bound(readings: list[Reading | None], ts: Timestamp, attempt: AttemptId) ->
         if read_ts >= ts and read_ts > highest and (read_ts > ts or owner != attempt):
             highest = read_ts
     return highest
-
-
-def _newest(one: Reading | None, other: Reading | None) -> Reading | None:
-    if one is None or other is None:
-        return other if one is None else one
-    if one[0] != other[0]:
-        return one if one[0] > other[0] else other
-    return one if one[1] == other[1] else (one[0], None)

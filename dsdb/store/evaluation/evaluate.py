@@ -30,7 +30,6 @@ from dsdb.kv.errors import (
     KeyExists,
     KvError,
     LockNotAvailable,
-    RangeKeyMismatch,
     Refused,
     Unavailable,
 )
@@ -133,32 +132,37 @@ class LockConflict(KvError):
 
 
 def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
-    """Read keys at `ts` (rules 3 and 4).  Raises Blocked, IntentConflict, KvError."""
+    """Answer a request for keys at `ts`.  Raises Blocked, IntentConflict, KvError."""
     if request.any_replica and replica.serves_past_read(ts):
         return _read_past(replica, request, ts)
     replica.require_lease()
-    keys, state = request.keys, replica.machine.state
-    if keys and not (state.descriptor.start_key <= min(keys) and max(keys) < state.descriptor.end_key):
-        raise KvError(RangeKeyMismatch((state.descriptor,)))
+    if request.keys:
+        replica.require_keys(min(request.keys), max(request.keys))
+    before, values = replica.read_bytes, read_keys(replica, request.keys, ts, request.attempt, request.sequence)
+    return ReadReply(ts, first_values(values) if replica.read_bytes - before > REPLY_BYTES_MAX and request.may_cut else tuple(values))
+
+
+def read_keys(
+    replica: Replica, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None
+) -> list[bytes | None]:
+    """Read keys that the replica serves, and record that (rules 3 and 4).  Raises Blocked, IntentConflict, KvError."""
+    machine = replica.machine
     if (latch := replica.latches.blocking_keys(keys, ts)) is not None:
         raise Blocked(latch)
-    if ts < state.threshold:
-        raise KvError(BelowThreshold(state.threshold))
+    if ts < machine.state.threshold:
+        raise KvError(BelowThreshold(machine.state.threshold))
     try:
-        view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
+        view = View(ts, attempt, replica.passable, replica.committed, sequence)
         rows: Rows = replica.rows
-        if replica.machine.provisional and keys:
-            replica.machine.provisional.check_keys_read(keys, view)
+        if machine.provisional and keys:
+            machine.provisional.check_keys_read(keys, view)
             rows = rows_seen_by(replica, view, Span(min(keys), key_after(max(keys))))
         values = rows.get_many(keys, view)
     except IntentsFoundError as error:
         raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
-    note = replica.cache.note_key
-    for key in keys:
-        note(key, ts, request.attempt)
-    size = sum(map(len, filter(None, values)))
-    replica.read_bytes += size
-    return ReadReply(ts, first_values(values) if size > REPLY_BYTES_MAX and request.may_cut else tuple(values))
+    replica.cache.note_keys(keys, ts, attempt)
+    replica.read_bytes += sum(map(len, filter(None, values)))
+    return values
 
 
 def intents_seen_by(replica: Replica, view: View, span: Span) -> list[IntentRows]:
@@ -223,37 +227,65 @@ def check_span_read(replica: Replica, span: Span, ts: Timestamp, *, is_past: boo
 
 
 def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
-    """Read the rows of spans at `ts` up to the limits, and record the parts that were read.  Raises Blocked, IntentConflict, KvError."""
+    """Answer a request for the rows of spans at `ts`, up to its limits.  Raises Blocked, IntentConflict, KvError."""
     is_past = request.any_replica and replica.serves_past_read(ts)
+    if not is_past:
+        replica.require_lease()
     config = replica.context.config
     view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
     rows_left, bytes_left = config.scan_rows_max, min(max(request.bytes_max, 1), config.scan_read_bytes_max)
     replies: list[ScanReply] = []
-    rows: Rows = replica.rows
-    has_block_intents = bool(replica.machine.provisional)
     for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
         if rows_max < 1 or span.start >= span.end:
             raise KvError(InvalidRequest(f"a scan of {rows_max} rows in {span.start.hex()} to {span.end.hex()}"))
-        check_span_read(replica, span, ts, is_past=is_past)
-        try:
-            if has_block_intents:
-                if not is_past:
-                    replica.machine.provisional.check_span_read(span, view)
-                rows = rows_seen_by(replica, view, span)
-            keys, values, size, is_over = _first_rows(rows, span, view, reverse, min(rows_max, rows_left), bytes_left, request.only_keys)
-        except IntentsFoundError as error:
-            raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+        replica.require_span(span)
+        reply, size = scan_span(
+            replica, span, request.attempt, view, min(rows_max, rows_left), bytes_left, reverse, request.only_keys, is_past=is_past
+        )
         if size > bytes_left and replies:
             break
-        done, resume = (span, None) if is_over else _cut_after(span, keys[-1], reverse)
-        if not is_past:
-            replica.cache.note_span(done, ts, request.attempt)
-        replica.read_bytes += size
-        replies.append(ScanReply(ts, tuple(keys), tuple(values), resume))
-        rows_left, bytes_left = rows_left - len(keys), bytes_left - size
+        replies.append(reply)
+        rows_left, bytes_left = rows_left - len(reply.keys), bytes_left - size
         if rows_left <= 0 or bytes_left <= 0:
             break
     return replies[0] if len(replies) == 1 else msgspec.structs.replace(replies[0], more=tuple(replies[1:]))
+
+
+def scan_span(
+    replica: Replica,
+    span: Span,
+    attempt: AttemptId | None,
+    view: View,
+    rows_max: int,
+    bytes_max: int,
+    reverse: bool,
+    only_keys: bool,
+    *,
+    is_past: bool = False,
+) -> tuple[ScanReply, int]:
+    """Read the first rows of a span that the replica serves, and record the part that was read.  Return them and the bytes of their values.
+
+    is_past: as in `check_span_read`.  Raises Blocked, IntentConflict, KvError.
+    """
+    machine, ts = replica.machine, view.ts
+    if ts < machine.state.threshold:
+        raise KvError(BelowThreshold(machine.state.threshold))
+    if not is_past and (latch := replica.latches.blocking_span(span, ts)) is not None:
+        raise Blocked(latch)
+    rows: Rows = replica.rows
+    try:
+        if machine.provisional:
+            if not is_past:
+                machine.provisional.check_span_read(span, view)
+            rows = rows_seen_by(replica, view, span)
+        keys, values, size, is_over = _first_rows(rows, span, view, reverse, rows_max, bytes_max, only_keys)
+    except IntentsFoundError as error:
+        raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+    done, resume = (span, None) if is_over else _cut_after(span, keys[-1], reverse)
+    if not is_past:
+        replica.cache.note_span(done, ts, attempt)
+    replica.read_bytes += size
+    return ScanReply(ts, tuple(keys), tuple(values), resume), size
 
 
 def _first_rows(
@@ -412,8 +444,7 @@ def note_refused(replica: Replica, keys: Sequence[bytes], ts: Timestamp) -> None
 
     The error tells the client that a key exists at this timestamp.  Its reads of the others must hold there too, without new versions.
     """
-    for key in keys:
-        replica.cache.note_key(key, ts, None)
+    replica.cache.note_keys(keys, ts, None)
 
 
 def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> None:

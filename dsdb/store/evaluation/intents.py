@@ -192,7 +192,7 @@ def _key_exists_error(replica: Replica, meta: TxnMeta, read_ts: Timestamp | None
     """
     if read_ts is None or (since > read_ts and not _existed_at(replica, key, read_ts, meta.attempt)):
         return KvError(Conflict(key, since))
-    replica.cache.note_key(key, read_ts, meta.attempt)
+    replica.cache.note_keys((key,), read_ts, meta.attempt)
     return KvError(KeyExists(key))
 
 
@@ -210,7 +210,7 @@ def query(replica: Replica, request: QueryIntentsRequest) -> QueryIntentsReply:
     for key in keys:
         intent = get_intent(replica.context.engine, key)
         if intent is None or intent.attempt_id != request.attempt or intent.ts > ts:
-            replica.cache.note_key(key, ts, None)
+            replica.cache.note_keys((key,), ts, None)
             is_found = False
     return QueryIntentsReply(is_found)
 

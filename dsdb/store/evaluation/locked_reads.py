@@ -14,7 +14,6 @@ from itertools import compress
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import FURTHER_KEYS_MAX, LOCKED_KEYS_MAX, LockedReadReply, LockedReadRequest, LockMode, NewerReply
-from dsdb.kv.requests import ReadRequest
 from dsdb.storage.columnar.point_reads import newest_in_blocks
 from dsdb.storage.columnar.rows import CachedRows, FoldedRows
 from dsdb.storage.keys import Span, key_after
@@ -79,35 +78,32 @@ def keys_under(replica: Replica, keys: Sequence[bytes], intents: Sequence[tuple[
 
 def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> LockedReadReply | NewerReply:
     """Read locked keys at `ts`, unless a newer version exists.  Raises Blocked, IntentConflict, KvError."""
-    keys = tuple(compress(request.keys, locked))
+    keys = tuple(compress(request.keys, locked)) if False in locked else request.keys
     is_borrowed, is_sharing = request.ts is None and ts == request.known_ts, request.mode is LockMode.KEY_SHARE
     if not keys:
         return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), is_borrowed=is_borrowed)
     check_served(replica, keys)
-    newest, values, has_intents = _newest(replica, request, keys, ts)
+    newest, values, has_intents = newest_values(replica, keys, ts, request.attempt, is_sharing)
     if request.write_modes:
         return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), newest=newest)
     threshold = replica.machine.state.threshold
     if is_borrowed:
         ts = max(ts, newest, threshold)
-        for key in keys:
-            # The commit reads a present key again (rule 38).  An entry for it would only bump the writers of the row.
-            if not is_sharing or values[key] is None:
-                replica.cache.note_key(key, ts, request.attempt)
+        # The commit reads a present key again (rule 38).  An entry for it would only bump the writers of the row.
+        replica.cache.note_keys([key for key, value in zip(keys, values) if value is None] if is_sharing else keys, ts, request.attempt)
     elif is_sharing and (has_intents or newest > ts):
-        at_ts = evaluate.read(replica, ReadRequest(request.range_id, keys, ts, request.attempt), ts).values
-        if any((value is None) != (values[key] is None) for key, value in zip(keys, at_ts)):
+        at_ts = evaluate.read_keys(replica, keys, ts, request.attempt, None)
+        if any((old is None) != (new is None) for old, new in zip(at_ts, values)):
             return NewerReply(newest)
-        values = dict(zip(keys, at_ts))
+        values = at_ts
     elif newest > ts:
         return NewerReply(newest)
     elif ts < threshold:
         raise KvError(BelowThreshold(threshold))
     else:
         # The newest version of every key lies at or below `ts`, so it is the one at `ts`.
-        for key in keys:
-            replica.cache.note_key(key, ts, request.attempt)
-    found = tuple(map(values.get, request.keys))
+        replica.cache.note_keys(keys, ts, request.attempt)
+    found = tuple(values if keys is request.keys else map(dict(zip(keys, values)).get, request.keys))
     sent = first_values(found) if request.may_cut and len(found) > 1 else found
     return LockedReadReply(ts, sent, tuple(locked[: len(sent)]), is_borrowed=is_borrowed)
 
@@ -131,43 +127,45 @@ def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) ->
     return keys, max([in_blocks, *[state.ts for key, state in states.items() if key <= keys[-1]]])
 
 
-def _newest(
-    replica: Replica, request: LockedReadRequest, keys: Sequence[bytes], ts: Timestamp
-) -> tuple[Timestamp, dict[bytes, bytes | None], bool]:
+def newest_values(
+    replica: Replica, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, is_sharing: bool
+) -> tuple[Timestamp, list[bytes | None], bool]:
     """Return the timestamp of the newest version of some keys, their newest values, and whether they may have intents.
 
-    Raises Blocked, IntentConflict, KvError.
+    is_sharing: for a lock FOR KEY SHARE.  Raises Blocked, IntentConflict, KvError.
     """
     # Wait also for a write above `ts`: after it, this read would have to be repeated.
     if (latch := replica.latches.blocking_keys(keys, MAX_TIMESTAMP)) is not None:
         raise Blocked(latch)
-    provisional, attempt, is_sharing = replica.machine.provisional, request.attempt, request.mode is LockMode.KEY_SHARE
+    provisional = replica.machine.provisional
     rows: CachedRows | FoldedRows = replica.rows
     newest = MIN_TIMESTAMP
     met: list[tuple[bytes, Intent]] = []
-    values: dict[bytes, bytes | None] = {}
+    values: list[bytes | None] = []
     if has_intents := bool(provisional):
         rows = evaluate.rows_seen_by(replica, View(ts, attempt), Span(keys[0], key_after(keys[-1])))
         met = provisional.foreign_at(keys, attempt, passes_changes=is_sharing)
     for key, state in zip(keys, rows.newest(keys)):
-        newest, values[key], intent = max(newest, state.ts), state.value, state.intent
-        if intent is None:
+        values.append(state.value)
+        if state.ts > newest:
+            newest = state.ts
+        if (intent := state.intent) is None:
             continue
         has_intents = True
         if not intent.sequence and intent.ts <= (commit_ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):
-            newest, values[key] = max(newest, commit_ts), intent.value
+            newest, values[-1] = max(newest, commit_ts), intent.value
             if not is_sharing and intent.attempt_id not in replica.cleanups.resolving:
                 replica.context.hurry_cleanup(AttemptId(intent.attempt_id))
         elif intent.attempt_id != attempt:
-            is_change = values.get(key) is not None and (intent.value is not None or intent.is_rolled_back)
+            is_change = state.value is not None and (intent.value is not None or intent.is_rolled_back)
             if not (is_change and is_sharing):
                 met.append((key, intent))
         elif not intent.is_rolled_back:
             # The gateway's buffer no longer has the flushed writes of a large transaction.
-            values[key] = intent.value
+            values[-1] = intent.value
     if is_sharing and has_intents and not met:
         # A row of a block intent that is put where none exists creates one.
-        met = provisional.foreign_at([key for key in keys if values.get(key) is None], attempt)
+        met = provisional.foreign_at([key for key, value in zip(keys, values) if value is None], attempt)
     if met:
         raise IntentConflict(met, ts, is_write=True)
     return newest, values, has_intents

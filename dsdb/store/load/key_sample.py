@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
+from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
 from dsdb.kv.lock_requests import LockedReadRequest
 from dsdb.kv.requests import CommitPart, CommitRequest, ReadRequest, ScanRequest, VouchRequest
@@ -83,10 +84,19 @@ class KeySample:
 
     def note_span(self, span: Span) -> None:
         """Add a read of a whole span to the sample if it is its turn."""
+        self.note_scan(span, SHORT_ROWS + 1, False)
+
+    def note_scan(self, span: Span, rows_max: int, reverse: bool) -> None:
+        """Do the same for a scan."""
         self._wait -= 1
         if self._wait <= 0:
-            self._wait = self._chance.randrange(2 * self._gap) + 1
-            self._parts.append(SampledRequest(span))
+            self.note(ScanRequest(SYSTEM_RANGE, span, None, rows_max, 0, reverse))
+
+    def note_keys(self, keys: Sequence[bytes]) -> None:
+        """Do the same for a read by key."""
+        self._wait -= 1
+        if self._wait <= 0:
+            self.note(ReadRequest(SYSTEM_RANGE, tuple(keys), None))
 
     def left_part(self, key: bytes) -> float:
         """Return the part of the load that lies left of a key.  Requests across it count half."""

@@ -532,7 +532,7 @@ class Replica(Leaseholder):
         """Answer a proposal, and release its latch and locks."""
         for key, ts in self.machine.voided:
             # No version remains there that would bump a late duplicate of the write that was rolled back (rule 29).
-            self.cache.note_key(key, ts, None)
+            self.cache.note_keys((key,), ts, None)
         for span, ts in self.machine.voided_spans:
             self.cache.note_span(span, ts, None)
         if proposal.latch is not None:

@@ -8,7 +8,7 @@ Invariants:
 Sans-I/O.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
@@ -34,12 +34,12 @@ class ReadSnapshot(msgspec.Struct, eq=False):
     sequence: int = 0
     """For checked reads: the sequence of the transaction's writes when they began."""
 
-    def note_rows(self, rows: Mapping[bytes, bytes | None]) -> None:
+    def note_rows(self, keys: Sequence[bytes], values: Iterable[bytes | None]) -> None:
         """Record reads by key.  Keep the values that are not large, and drop the oldest ones if there are too many."""
-        self.reads.add_keys(rows)
-        values = self.values
-        for key, value in rows.items() if len(rows) <= CACHED_KEYS_MAX else ():
+        self.reads.add_keys(keys)
+        kept = self.values
+        for key, value in zip(keys, values) if len(keys) <= CACHED_KEYS_MAX else ():
             if value is None or len(value) <= CACHED_BYTES_MAX:
-                values[key] = value
-        while len(values) > CACHED_KEYS_MAX:
-            del values[next(iter(values))]
+                kept[key] = value
+        while len(kept) > CACHED_KEYS_MAX:
+            del kept[next(iter(kept))]

@@ -23,18 +23,18 @@ KEYS_MAX = 256
 """If more are kept, the next reply replaces them."""
 
 
-class RowsAhead(msgspec.Struct, eq=False):
+class RowsAhead(msgspec.Struct, frozen=True):
     """Rows at one timestamp."""
 
-    ts: Timestamp | None = None
-    _rows: ReadAhead = ReadAhead()
+    ts: Timestamp
+    _rows: ReadAhead
 
-    def take(self, ts: Timestamp, new: ReadAhead) -> None:
-        """Keep the rows that a reply has added."""
+    def joined(self, ts: Timestamp, new: ReadAhead) -> "RowsAhead":
+        """Return these rows with those that a reply has added."""
         old = self._rows
         if ts == self.ts and len(old.values) + len(old.spans) <= KEYS_MAX:
             new = ReadAhead(old.values | new.values, old.spans | new.spans)
-        self.ts, self._rows = ts, new
+        return RowsAhead(ts, new)
 
     def values_of(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """Return the values of those keys that were read ahead."""
@@ -43,7 +43,7 @@ class RowsAhead(msgspec.Struct, eq=False):
 
     def scan_reply_for(self, span: Span, limit: int | None, reverse: bool) -> ScanReply | None:
         """Return what a scan of at least one row would; None unless the span was read ahead."""
-        if self.ts is None or (keys := self._rows.spans.get(span)) is None:
+        if (keys := self._rows.spans.get(span)) is None:
             return None
         keys, rest = (keys[::-1] if reverse else keys)[:limit], None
         if len(keys) == limit:

@@ -22,7 +22,7 @@ import math
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from functools import partial
-from itertools import filterfalse, takewhile
+from itertools import filterfalse, islice, takewhile
 
 import msgspec
 import trio
@@ -33,12 +33,13 @@ from dsdb.env.pending import Pending
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, LockNotAvailable, RangeKeyMismatch
-from dsdb.kv.ids import AttemptId
+from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.lock_requests import (
     FURTHER_KEYS_MAX,
     LOCKED_KEYS_MAX,
     NO_SAVEPOINT,
     PASSED_KEYS_MAX,
+    EarlierReads,
     KeepLocksRequest,
     LockedReadReply,
     LockedReadRequest,
@@ -52,6 +53,7 @@ from dsdb.oracle import OracleClient
 from dsdb.ranges import CachedRange, Router
 from dsdb.sql.ports.transactions import DeadlockError, RowLockedError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sender import CUTS_MAX, Groups, Sender, run_all
 
 log = logging.getLogger("dsdb.txn")
@@ -70,6 +72,7 @@ RELEASE_WAIT_S = 0.5
 """Longest wait of an ended transaction for the release of its locks."""
 UNLOCKING_MAX = 8
 """Concurrent background tasks that release locks.  More would only wait for leaseholders that do not answer."""
+_KEY_SHARE, _UPDATE = LockMode.KEY_SHARE, LockMode.UPDATE
 
 
 class LockHeartbeats:
@@ -227,10 +230,10 @@ class TxnLocks(msgspec.Struct, eq=False):
     """By this node's clock."""
     start_ts: Timestamp | None
     """Start of the transaction.  The first lock sets it, and later attempts inherit it."""
-    keys: list[bytes] = []
-    """For each range in which the attempt may hold locks, the lowest key."""
-    _noted: list[set[bytes]] = []
-    """For each of these ranges, the first PASSED_KEYS_MAX keys or more.  They lead to the locks after a split."""
+    _noted: dict[bytes, None] = {}
+    """The first PASSED_KEYS_MAX keys or more that it has asked for in each range, in this order.  They lead to the locks after a split."""
+    _crowded: dict[RangeId, tuple[int, bytes]] = {}
+    """Once it has so many keys in all: for each range that it asks, the number of noted keys, and the lowest key."""
     is_large: bool = False
     """It has asked for more locks in a range than it has noted."""
     final_ts: Timestamp | None = None
@@ -241,8 +244,8 @@ class TxnLocks(msgspec.Struct, eq=False):
     """Some lock is weaker than UPDATE."""
     _unlocking: list[trio.Event] = []
     """Releases that may be under way.  One that arrived after a new lock would undo it."""
-    _strong: set[tuple[bytes, bytes]] = set()
-    """Bounds of the ranges in which it may have a lock above KEY SHARE."""
+    _strong: set[bytes] = set()
+    """The noted keys on which it may have a lock above KEY SHARE."""
     has_laid: bool = False
     """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
     granted: dict[bytes, int] = {}
@@ -253,7 +256,19 @@ class TxnLocks(msgspec.Struct, eq=False):
     @property
     def holds_any(self) -> bool:
         """Other transactions may be waiting for this one."""
-        return bool(self.keys) or self.has_laid
+        return bool(self._noted) or self.has_laid
+
+    def read_free(
+        self, local: LocalRanges, keys: Sequence[bytes], ts: Timestamp, mode: LockMode, savepoint: int
+    ) -> list[bytes | None] | None:
+        """Lock and read keys (ascending) at this node's own store, if nothing is in their way.  None: they need `read`."""
+        if self._unlocking or len(self._noted) + len(keys) > PASSED_KEYS_MAX:
+            return None
+        start_ts = self.start_ts or ts
+        if (values := local.lock(keys, ts, self.attempt, start_ts, mode, savepoint)) is not None:
+            self.start_ts = start_ts
+            self._note(keys, mode, savepoint)
+        return values
 
     async def read(
         self,
@@ -265,18 +280,17 @@ class TxnLocks(msgspec.Struct, eq=False):
         savepoint: int = 0,
         may_borrow: bool = False,
         earlier: Sequence[bytes] | None = None,
-    ) -> tuple[int, LockedReadReply | NewerReply]:
-        """Lock and read the first keys (ascending) at `ts`, or at a fresh timestamp if None; return their number and the reply.
+    ) -> LockedReadReply | NewerReply:
+        """Lock and read the first keys (ascending) at `ts`, or at a fresh timestamp if None.
 
         timeout_s: limits the wait for other holders in each request.  savepoint: the latest that is kept.
         may_borrow: a recent timestamp will do (rule 53).  earlier: as in LockedReadRequest.  Raises RowLockedError, DeadlockError, KvError.
         """
-        self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
         if ts is not None and len(keys) > 1 and not self._is_contended and len(groups := self._groups_of_round(keys)) > 1:
             await self._before_locking(ts)
             if (reply := await self._lock_free(groups, ts, wait, mode, savepoint)).values:
-                return len(reply.values), reply
-        return await self._lock_first(keys, ts, wait, timeout_s, mode, savepoint, (), (), may_borrow, earlier)
+                return reply
+        return (await self._lock_first(keys, ts, wait, timeout_s, mode, savepoint, (), (), may_borrow, earlier))[1]
 
     def _groups_of_round(self, keys: Sequence[bytes]) -> Groups[bytes]:
         """Return the first keys by range, as far as one round may ask for them; none if this node serves them all.
@@ -346,7 +360,6 @@ class TxnLocks(msgspec.Struct, eq=False):
 
         Return their newest version, if it lies above `ts`, else some lower timestamp.  Return None if the caller must read them instead.
         """
-        self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
         done, newest = 0, MIN_TIMESTAMP
         while done < len(keys):
             awaited, further = keys[done : done + AWAITED_KEYS], keys[done + AWAITED_KEYS : done + AWAITED_KEYS + FURTHER_KEYS_MAX]
@@ -381,24 +394,29 @@ class TxnLocks(msgspec.Struct, eq=False):
         for _ in range(CUTS_MAX):
             entry = router.cache.lookup(keys[0]) or await router.lookup(keys[0])
             group = tuple(keys[: min(bisect_left(keys, entry.end_key), LOCKED_KEYS_MAX)])
-            modes = tuple(write_modes[: len(group)])
-            request = LockedReadRequest(
-                entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, self.holds_any, WAIT_S, True, mode, savepoint, modes
-            )
             # Keys in several ranges take a timestamp, with which one round locks all further ranges.
-            if may_borrow and len(group) == len(keys) and (entry.leaseholder is None or entry.leaseholder != oracle.store_id):
-                request = replace(request, known_ts=oracle.recent())
-            if earlier is not None and (groups := router.cached_groups(earlier)) is not None:
-                near = tuple([(other.desc.range_id, some) for other, some in groups if other.leaseholder == entry.leaseholder])
-                request = replace(request, earlier=near) if len(near) == len(groups) else request
-            if wait is LockWait.IF_PRESENT:
-                request = replace(request, wait=LockWait.NOWAIT, waits_if_present=True)
-            if further:
-                request, self.is_large = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)])), True
-            if ts is not None and ts == self.final_ts and mode is not LockMode.KEY_SHARE and is_reading:
-                request = replace(request, fails_if_newer=True)
-            if not self._note_range(entry, group, mode, savepoint):
-                request = replace(request, is_noted=False)
+            is_borrowing = may_borrow and len(group) == len(keys) and (entry.leaseholder is None or entry.leaseholder != oracle.store_id)
+            self.is_large = self.is_large or bool(further)
+            request = LockedReadRequest(
+                entry.desc.range_id,
+                group,
+                ts,
+                self.attempt,
+                self.start_ts,
+                wait=LockWait.NOWAIT if wait is LockWait.IF_PRESENT else wait,
+                holds_locks=self.holds_any,
+                wait_s=WAIT_S,
+                may_cut=True,
+                mode=mode,
+                savepoint=savepoint,
+                write_modes=tuple(write_modes[: len(group)]),
+                further=tuple(further[: bisect_left(further, entry.end_key)]) if further else (),
+                known_ts=oracle.recent() if is_borrowing else None,
+                waits_if_present=wait is LockWait.IF_PRESENT,
+                earlier=None if earlier is None else self._at_node_of(entry, earlier),
+                is_noted=self._note_range(entry, group, mode, savepoint),
+                fails_if_newer=ts is not None and ts == self.final_ts and mode is not _KEY_SHARE and is_reading,
+            )
             try:
                 reply = await self._ask(entry, request, timeout_s)
             except KvError as error:
@@ -409,6 +427,12 @@ class TxnLocks(msgspec.Struct, eq=False):
             return len(reply.values if isinstance(reply, LockedReadReply) else group), reply
         raise RowLockedError("the range was split too often", keys[0], is_late=True)
 
+    def _at_node_of(self, entry: CachedRange, keys: Sequence[bytes]) -> EarlierReads | None:
+        """Return keys (ascending) by range, if the leaseholder of a range has them all."""
+        groups = self._sender.router.cached_groups(keys)
+        near = tuple([(other.desc.range_id, some) for other, some in groups or () if other.leaseholder == entry.leaseholder])
+        return near if groups is not None and len(near) == len(groups) else None
+
     async def _before_locking(self, ts: Timestamp | None) -> None:
         if self._unlocking:
             for is_done in self._unlocking:
@@ -418,33 +442,38 @@ class TxnLocks(msgspec.Struct, eq=False):
             latest = self._sender.oracle.latest
             self.start_ts = ts or (latest if latest > MIN_TIMESTAMP else await self._sender.fresh())
 
-    def _note_range(self, entry: CachedRange, keys: Sequence[bytes], mode: LockMode, savepoint: int) -> bool:
-        """Note that the attempt asks for locks in a range.  Return whether it has noted the keys too."""
-        self.savepoint = max(self.savepoint, savepoint)
-        if mode > LockMode.KEY_SHARE:
-            self._strong.add((entry.start_key, entry.end_key))
-        if not self.keys:
+    def _note(self, keys: Sequence[bytes], mode: LockMode, savepoint: int) -> None:
+        """Note that the attempt asks for locks on some keys."""
+        if not self._noted:
             self._heartbeats.start(self)
-        for place, key in enumerate(self.keys):
-            if entry.start_key <= key < entry.end_key:
-                self.keys[place] = min(key, keys[0])
-                if len(self._noted[place]) < PASSED_KEYS_MAX:
-                    self._noted[place].update(keys)
-                elif not self._noted[place].issuperset(keys):
-                    self.is_large = True
-                    return False
-                return True
-        self.keys.append(keys[0])
-        self._noted.append(set(keys))
-        return True
+        self._noted |= dict.fromkeys(keys)
+        if mode is not _KEY_SHARE:
+            self._strong.update(keys)
+        if mode is not _UPDATE:
+            self.has_weaker = True
+        if savepoint > self.savepoint:
+            self.savepoint = savepoint
+
+    def _note_range(self, entry: CachedRange, keys: Sequence[bytes], mode: LockMode, savepoint: int) -> bool:
+        """Do the same for keys (ascending) of a range, unless it has noted enough of them.  Return whether they are noted."""
+        count = 0
+        if len(self._noted) + len(keys) > PASSED_KEYS_MAX:
+            range_id, first_keys = entry.desc.range_id, islice(self._noted, PASSED_KEYS_MAX)
+            count, lowest = self._crowded.get(range_id) or (len(entry.keys_among(sorted(first_keys))), keys[0])
+            self._crowded[range_id] = count + len(set(keys).difference(self._noted)), min(lowest, keys[0])
+        is_noted = count < PASSED_KEYS_MAX or all(map(self._noted.__contains__, keys))
+        self.is_large = self.is_large or not is_noted
+        self._note(keys if is_noted else (), mode, savepoint)
+        return is_noted
 
     def noted_keys(self) -> list[bytes]:
         """Return keys (ascending) of all ranges in which the attempt may hold locks, also if these were split."""
-        return sorted(set(self.keys).union(*self._noted))
+        return self.keys_besides(())
 
     def keys_besides(self, written: Container[bytes]) -> list[bytes]:
         """Return the noted keys (ascending) that are not written.  The outcome of a commit follows only written keys through a split."""
-        return sorted(filterfalse(written.__contains__, set(self.keys).union(*self._noted)))
+        keys = {*self._noted, *[lowest for _, lowest in self._crowded.values()]} if self._crowded else self._noted
+        return sorted(filterfalse(written.__contains__, keys))
 
     async def _ask(self, entry: CachedRange, request: LockedReadRequest, timeout_s: float | None) -> Reply:
         router, key = self._sender.router, request.keys[0]
@@ -482,7 +511,7 @@ class TxnLocks(msgspec.Struct, eq=False):
 
     def unlock_after(self, savepoint: int) -> None:
         """Release the locks that were taken after a savepoint, in the background."""
-        if self.keys and self.savepoint >= savepoint:
+        if self._noted and self.savepoint >= savepoint:
             self.granted.clear()
             self.savepoint = savepoint - 1
             self._unlocking.append(self._heartbeats.unlock_after(self.attempt, self.noted_keys(), savepoint))
@@ -506,12 +535,12 @@ class TxnLocks(msgspec.Struct, eq=False):
 
     def announce_commit(self, written: Collection[bytes], ts: Timestamp) -> None:
         """Tell the written ranges in which it has locks of its commit, so that they pass these on before the clean-up (rule 52)."""
-        router, unwritten = self._sender.router, self.keys_besides(written)
+        router, noted, unwritten = self._sender.router, self.noted_keys(), self.keys_besides(written)
         if (groups := router.cached_groups(sorted(written))) is None and unwritten:
             self._unlock_unless_answered(unwritten, None)
         for entry, _ in groups or ():
             keys = entry.keys_among(unwritten)
-            if keys or any(entry.start_key <= key < entry.end_key for key in self.keys):
+            if entry.keys_among(noted):
                 request = UnlockRequest(entry.desc.range_id, (self.attempt,), commit_ts=ts, last_key=max(keys, default=b""))
                 first = router.begin_at(entry, request, SEND_TIMEOUT_S)
                 # Nobody waits for the reply.  If the request fails, the clean-up still reaches the ranges of the written keys.
@@ -533,11 +562,11 @@ class TxnLocks(msgspec.Struct, eq=False):
 
     def end(self, unreleased: Sequence[bytes] | None = None) -> None:
         """Release all locks.  unreleased: after a commit, the noted keys (ascending) whose locks its outcome does not release."""
-        if not self.keys:
+        if not self._noted:
             return
         keys = self.noted_keys() if unreleased is None else unreleased
-        self.keys, self._noted, self.granted = [], [], {}
+        self._noted, self._crowded, self.granted = {}, {}, {}
         for key, released in self._heartbeats.end(self, keys).items():
             # A write shall not take longer because its foreign keys have locked parents.
-            if released not in self._unlocking and (unreleased is None or any(start <= key < end for start, end in self._strong)):
+            if released not in self._unlocking and (unreleased is None or self.is_large or key in self._strong):
                 self._unlocking.append(released)

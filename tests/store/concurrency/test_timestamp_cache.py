@@ -33,7 +33,7 @@ def play(cache: TimestampCache, steps: list[tuple[int, int, Timestamp, AttemptId
     model = Model()
     for start, length, ts, attempt in steps:
         if length == 0:
-            cache.note_key(KEYS[start], ts, attempt)
+            cache.note_keys([KEYS[start]], ts, attempt)
             model.note(KEYS[start], ts, attempt)
         else:
             end = min(start + length, 9)
@@ -74,13 +74,13 @@ def test_only_the_reader_may_write_at_its_timestamp() -> None:
     cache = TimestampCache(points_max=10, spans_max=10)
     mine, other = AttemptId(b"m"), AttemptId(b"o")
     cache.raise_low(Timestamp(3))
-    cache.note_key(b"k", Timestamp(5), mine)
+    cache.note_keys([b"k"], Timestamp(5), mine)
     assert cache.bound([b"k"], Timestamp(5), mine) == 0
     assert cache.bound([b"k"], Timestamp(5), other) == 5
     assert cache.bound([b"k"], Timestamp(4), mine) == 5
     assert cache.bound([b"j"], Timestamp(3), mine) == 3
     assert cache.bound([b"j"], Timestamp(4), mine) == 0
-    cache.note_key(b"k", Timestamp(5), other)
+    cache.note_keys([b"k"], Timestamp(5), other)
     assert cache.bound([b"k"], Timestamp(5), mine) == 5
 
 

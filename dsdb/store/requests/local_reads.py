@@ -1,0 +1,126 @@
+"""Reads, scans and row locks for callers on this node: plain calls, without a request, a reply or a look into the range cache.
+
+    keys ─▶ the replica that has them ─▶ its lease ─▶ `evaluate`, `locked_reads` ─▶ values
+                 └─ none here ───────────────┴─ not held ──┴─ a latch, an intent, a lock ─▶ None: the caller sends a request
+
+Invariants:
+- A call never waits and never fails.  A request meets the same obstacle, and waits for it or reports it.
+- A call that returns None has taken no lock.  It may have recorded reads, which can only bump a writer.
+- The index of replicas may be out of date, because each call checks the descriptor of the replica that it finds.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+
+from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.errors import KvError
+from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.kv.lock_requests import LockMode
+from dsdb.kv.requests import ScanReply
+from dsdb.storage.errors import StorageError
+from dsdb.storage.keys import Span
+from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.versions import View
+from dsdb.store.concurrency.lock_table import Hold
+from dsdb.store.evaluation.evaluate import EvaluationBlocked, read_keys, scan_span
+from dsdb.store.evaluation.locked_reads import newest_values
+from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
+
+_OBSTACLES = (EvaluationBlocked, KvError, StorageError)
+_KEY_SHARE = LockMode.KEY_SHARE
+
+
+class LocalReads:
+    """One for each store; implements `dsdb.txn.range_reads.LocalRanges`."""
+
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica]) -> None:
+        self._context, self._replicas, self._now = context, replicas, context.clock.now
+        self._starts: list[bytes] = []
+        """The start keys of the replicas, ascending; empty if the index must be rebuilt."""
+        self._ordered: list[Replica | None] = []
+        """None for the keys below the first start, and then the replica of each start."""
+
+    def forget_replicas(self) -> None:
+        """Rebuild the index at its next use, because a replica was added or removed, or has other keys."""
+        self._starts, self._ordered = [], []
+
+    def _index(self) -> list[bytes]:
+        ordered = sorted(self._replicas.values(), key=lambda replica: (replica.descriptor.start_key, replica.range_id))
+        self._starts, self._ordered = [replica.descriptor.start_key for replica in ordered], [None, *ordered]
+        return self._starts
+
+    def descriptors_from(self, key: bytes) -> Iterator[RangeDescriptor]:
+        """Yield the applied descriptors of the replicas here that end after a key, by start key."""
+        first, ordered = bisect_right(self._starts or self._index(), key), self._ordered
+        for replica in map(ordered.__getitem__, range(first, len(ordered))):
+            if replica is not None and replica.descriptor.end_key > key:
+                yield replica.descriptor
+
+    def _serving(self, key: bytes) -> Replica | None:
+        """Return the replica that serves a key at this moment, and count a request there."""
+        place = bisect_right(self._starts or self._index(), key)
+        replica = self._ordered[place]
+        if replica is None or not replica.holds_lease(self._now()):
+            return None
+        descriptor = replica.machine.state.descriptor
+        if not descriptor.start_key <= key < descriptor.end_key:
+            return None
+        replica.requests += 1
+        self._context.requests += 1
+        if replica.load is None:
+            self._context.to_measure.add(replica.range_id)
+        return replica
+
+    def read(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None) -> list[bytes | None] | None:
+        """Read a few keys, in any order and in any ranges, as a ReadRequest does."""
+        if (replica := self._serving(min(keys))) is None:
+            return None
+        end = replica.machine.state.descriptor.end_key
+        own = keys if max(keys) < end else list(filter(end.__gt__, keys))
+        if replica.sample is not None:
+            replica.sample.note_keys(own)
+        try:
+            values = read_keys(replica, own, ts, attempt, sequence)
+        except _OBSTACLES:
+            return None
+        if own is keys:
+            return values
+        others = list(filter(end.__le__, keys))
+        rest = self.read(others, ts, attempt, sequence)
+        return None if rest is None else list(map(dict(zip([*own, *others], values + rest)).__getitem__, keys))
+
+    def scan(
+        self, span: Span, ts: Timestamp, attempt: AttemptId | None, sequence: int | None, rows_max: int, reverse: bool, only_keys: bool
+    ) -> ScanReply | None:
+        """Read the first rows of a span that lies in one range, as a ScanRequest does."""
+        replica = self._serving(span.start)
+        if replica is None or replica.machine.state.descriptor.end_key < span.end:
+            return None
+        if replica.sample is not None:
+            replica.sample.note_scan(span, rows_max, reverse)
+        config, view = self._context.config, View(ts, attempt, replica.passable, replica.committed, sequence)
+        rows_max = min(rows_max, config.scan_rows_max)
+        try:
+            return scan_span(replica, span, attempt, view, rows_max, config.scan_read_bytes_max, reverse, only_keys)[0]
+        except _OBSTACLES:
+            return None
+
+    def lock(
+        self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int
+    ) -> list[bytes | None] | None:
+        """Lock and read free keys (ascending) of one range whose newest versions lie at or below `ts`, as a LockedReadRequest does."""
+        replica, is_sharing = self._serving(keys[0]), mode is _KEY_SHARE
+        if replica is None or replica.machine.state.descriptor.end_key <= keys[-1] or not replica.locks.is_free_for(attempt, keys, mode):
+            return None
+        if replica.sample is not None:
+            replica.sample.note_keys(keys)
+        try:
+            newest, values, has_intents = newest_values(replica, keys, ts, attempt, is_sharing)
+        except _OBSTACLES:
+            return None
+        if newest > ts or ts < replica.machine.state.threshold or (has_intents and is_sharing):
+            return None
+        replica.cache.note_keys(keys, ts, attempt)
+        replica.locks.lock_free(keys, Hold((start_ts, attempt), mode, savepoint, self._now(), None, True))
+        return values
