@@ -181,6 +181,7 @@ class RangeReads(msgspec.Struct, eq=False):
             only_keys = only_keys and cursor.only_keys
         (span, rows_max, reverse), more, range_id = scans[0], tuple(scans[1:]), entry.desc.range_id
         lookups = None if self._expected is None else self._lookups(entry)
+        only_keys = only_keys and lookups is None  # the leaseholder follows lookups by the values
         return entry, ScanRequest(
             range_id, span, self.ts, rows_max, SCAN_BYTES_MAX, reverse, owner, owner is None, self._sequence, more, only_keys, lookups
         )

@@ -2,7 +2,7 @@
 
     Rows ─┬─ DeltaRows    all versions are in the delta                       (`mvcc`)
           ├─ FoldedRows   versions are in the delta and in blocks             (`point_reads`, `row_scan`)
-          └─ CachedRows   one of these for the live engine, behind the cache  (`row_cache`)
+          └─ CachedRows   one of these for the live engine, behind the caches (`row_cache`, `span_cache`)
 
 Invariants:
 - All return the same results.  DeltaRows is faster, but may only be used for spans without blocks.
@@ -10,10 +10,13 @@ Invariants:
 """
 
 from collections.abc import Container, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import chain, compress
 from operator import not_
 from typing import Protocol
+
+from dsdb.storage.columnar.span_cache import ROWS_MAX, VALUE_BYTES_MAX, FirstRows, SpanCache
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
@@ -24,13 +27,15 @@ from dsdb.storage.columnar.scans import row_scan
 from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.storage.versions import KeyState, Newest, View
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.versions import IntentsFoundError, KeyState, Newest, View
 
 RowChunk = tuple[list[bytes], list[bytes]]
 """User keys and row values."""
 Change = tuple[bytes, Timestamp]
 """A key, and the timestamp at which it changed."""
+_ALL_CHANGES = View(MAX_TIMESTAMP)
+"""A search for changes in this view finds every later version, and stops at every intent."""
 
 
 class Rows(Protocol):
@@ -144,13 +149,18 @@ class FoldedRows:
             for part in known.remaining(span, view.ts, reverse=reverse)
         )
 
+    def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
+        """Read the rows of a span up to some limits, but at least one."""
+        return _first_rows(self, span, view, reverse, rows_max, bytes_max, only_keys)
+
 
 class CachedRows:
-    """Rows in the engine's current state.  The row cache answers for single keys, unless an intent or an older version decides."""
+    """Rows in the engine's current state.  Caches answer for keys and short spans, unless an intent or an older version decides."""
 
-    def __init__(self, stored: Rows, cache: RowCache) -> None:
+    def __init__(self, stored: Rows, cache: RowCache, spans: SpanCache) -> None:
         self._stored = stored
         self._cache = cache
+        self._spans = spans
         self.newest = partial(cache.newest, has_blocks=False) if isinstance(stored, DeltaRows) else cache.newest
         self.changes, self.scan = stored.changes, stored.scan
 
@@ -179,6 +189,47 @@ class CachedRows:
         if state is not None and state.intent is None and state.ts <= low:
             return None
         return self._stored.changed(span, low, view)
+
+    def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
+        """Read the rows of a span up to some limits, but at least one."""
+        found = self._spans.first_rows(span, view.ts, reverse, rows_max, only_keys)
+        if found is not None and found[2] <= bytes_max:
+            return found
+        keys, values, size, is_over = found = _first_rows(self._stored, span, view, reverse, rows_max, bytes_max, only_keys)
+        if len(keys) <= ROWS_MAX and size <= VALUE_BYTES_MAX and self._spans.is_due(span[reverse]):
+            done, step = span if is_over else cut_after(span, keys[-1], reverse)[0], -1 if reverse else 1
+            with suppress(IntentsFoundError):
+                if not any(self._stored.changes(done, view.ts, _ALL_CHANGES)):
+                    self._spans.keep(done, view.ts, keys[::step], values[::step], only_keys)
+        return found
+
+
+def _first_rows(rows: Rows, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    size = 0
+    # A scan backwards knows the newest version of a row only when it has met the next one.
+    chunk_rows = min(rows_max + reverse, SCAN_CHUNK_ROWS)
+    for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
+        keys += chunk_keys
+        values += chunk_values
+        size += sum(map(len, chunk_values))
+        if len(keys) >= rows_max or (size > bytes_max and len(keys) > 1):
+            size -= sum(map(len, values[rows_max:]))
+            del keys[rows_max:], values[rows_max:]
+            while size > bytes_max and len(keys) > 1:
+                keys.pop()
+                size -= len(values.pop())
+            return tuple(keys), tuple(values), size, False
+    return tuple(keys), tuple(values), size, True
+
+
+def cut_after(span: Span, last_key: bytes, reverse: bool) -> tuple[Span, Span | None]:
+    """Divide a span into the part that a scan has read up to a key, and the rest; None if nothing is left."""
+    start, end = span
+    if reverse:
+        return (Span(last_key, end), Span(start, last_key)) if start < last_key else (span, None)
+    return (Span(start, bound), Span(bound, end)) if (bound := key_after(last_key)) < end else (span, None)
 
 
 def _up_to_change(searches: Iterator[Iterator[Change | None]]) -> Iterator[Change | None]:

@@ -1,14 +1,15 @@
-"""Planted faults in the row cache (rule 60).  `tests/storage/columnar/test_row_cache.py` finds `PLANTS`, and the simulator `MUTANTS`."""
+"""Planted faults in the caches of rows (rule 60).  `tests/storage/columnar/test_row_cache.py` finds `PLANTS`, the simulator `MUTANTS`."""
 
 from collections.abc import Callable
 
 import pytest
 
-from dsdb.storage.columnar import row_cache
+from dsdb.storage.columnar import row_cache, rows, span_cache
 from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
-from dsdb.storage.versions import INTENT_SUFFIX
+from dsdb.storage.timestamp import MIN_TIMESTAMP
+from dsdb.storage.versions import INTENT_SUFFIX, View
 from tests.sim.protocol_mutants import Mutant
 
 
@@ -54,7 +55,25 @@ def only_recent_rows_follow_writes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RowCache, "note_write", recent_only)
 
 
+def cached_spans_miss_writes(patch: pytest.MonkeyPatch) -> None:
+    """The rows of a span stay cached when one of its keys is written."""
+    patch.setattr(span_cache, "user_key_of", lambda _: b"")
+
+
+def cached_spans_miss_blocks(patch: pytest.MonkeyPatch) -> None:
+    """The rows of a span stay cached when a block is loaded there."""
+    patch.setattr(span_cache, "_INDEX", None)
+
+
+def spans_are_cached_unchecked(patch: pytest.MonkeyPatch) -> None:
+    """The rows of a span are kept although it has newer versions or intents."""
+    patch.setattr(rows, "_ALL_CHANGES", View(MIN_TIMESTAMP))
+
+
 PLANTS = (
+    cached_spans_miss_writes,
+    cached_spans_miss_blocks,
+    spans_are_cached_unchecked,
     cached_rows_miss_versions,
     cached_rows_miss_intents,
     cached_rows_keep_resolved_intents,

@@ -51,9 +51,8 @@ from dsdb.kv.requests import (
 )
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
-from dsdb.storage.columnar.rows import CachedRows, FoldedRows, Rows
+from dsdb.storage.columnar.rows import CachedRows, FoldedRows, Rows, cut_after
 from dsdb.storage.columnar.scans.with_intents import WithIntents
-from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp, before
@@ -272,51 +271,20 @@ def scan_span(
         raise KvError(BelowThreshold(machine.state.threshold))
     if not is_past and (latch := replica.latches.blocking_span(span, ts)) is not None:
         raise Blocked(latch)
-    rows: Rows = replica.rows
+    rows: CachedRows | FoldedRows = replica.rows
     try:
         if machine.provisional:
             if not is_past:
                 machine.provisional.check_span_read(span, view)
             rows = rows_seen_by(replica, view, span)
-        keys, values, size, is_over = _first_rows(rows, span, view, reverse, rows_max, bytes_max, only_keys)
+        keys, values, size, is_over = rows.first_rows(span, view, reverse, rows_max, bytes_max, only_keys)
     except IntentsFoundError as error:
         raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
-    done, resume = (span, None) if is_over else _cut_after(span, keys[-1], reverse)
+    done, resume = (span, None) if is_over else cut_after(span, keys[-1], reverse)
     if not is_past:
         replica.cache.note_span(done, ts, attempt)
     replica.read_bytes += size
-    return ScanReply(ts, tuple(keys), tuple(values), resume), size
-
-
-def _first_rows(
-    rows: Rows, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool
-) -> tuple[list[bytes], list[bytes], int, bool]:
-    """Return keys and values up to the limits, but at least one row; the bytes of the values; and whether it has reached the end."""
-    keys: list[bytes] = []
-    values: list[bytes] = []
-    size = 0
-    # A scan backwards knows the newest version of a row only when it has met the next one.
-    chunk_rows = min(rows_max + reverse, SCAN_CHUNK_ROWS)
-    for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
-        keys += chunk_keys
-        values += chunk_values
-        size += sum(map(len, chunk_values))
-        if len(keys) >= rows_max or (size > bytes_max and len(keys) > 1):
-            size -= sum(map(len, values[rows_max:]))
-            del keys[rows_max:], values[rows_max:]
-            while size > bytes_max and len(keys) > 1:
-                keys.pop()
-                size -= len(values.pop())
-            return keys, values, size, False
-    return keys, values, size, True
-
-
-def _cut_after(span: Span, last_key: bytes, reverse: bool) -> tuple[Span, Span | None]:
-    """Divide a span into the part that a scan has read up to a key, and the rest; None if nothing is left."""
-    start, end = span
-    if reverse:
-        return (Span(last_key, end), Span(start, last_key)) if start < last_key else (span, None)
-    return (Span(start, bound), Span(bound, end)) if (bound := key_after(last_key)) < end else (span, None)
+    return ScanReply(ts, keys, values, resume), size
 
 
 # ---- Commits ----

@@ -17,6 +17,7 @@ from dsdb.storage.columnar.caches.dead_spans import DeadSpans
 from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.rows import CachedRows, DeltaRows, FoldedRows
 from dsdb.storage.columnar.scans.with_intents import SnapshotWithIntents
+from dsdb.storage.columnar.span_cache import SpanCache
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.freed_spans import FreedSpans
 from dsdb.storage.engine.port import Engine, EngineSnapshot
@@ -148,14 +149,17 @@ class StoreContext:
         """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
         self.row_cache = RowCache(self.blocks, self.column_cache)
         """The newest versions of the keys that were lately read (rule 60)."""
+        self.span_cache = SpanCache(config.column_cache_bytes // 64)
+        """The rows of short spans that are often scanned (rule 60)."""
         engine.observe_writes(self._note_write)
-        self.delta_rows = CachedRows(DeltaRows(engine, self.dead_spans), self.row_cache)
-        self.folded_rows = CachedRows(FoldedRows(self.blocks, self.dead_spans), self.row_cache)
+        self.delta_rows = CachedRows(DeltaRows(engine, self.dead_spans), self.row_cache, self.span_cache)
+        self.folded_rows = CachedRows(FoldedRows(self.blocks, self.dead_spans), self.row_cache, self.span_cache)
         """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
 
     def _note_write(self, batch: RecordedBatch) -> None:
         """Tell the caches about a write.  Every change of a row, an intent or a block passes here."""
         self.row_cache.note_write(batch)
+        self.span_cache.note_write(batch)
         self.dead_spans.note_write(batch)
         self.column_cache.writes.note_write(batch)
         if batch.freed:

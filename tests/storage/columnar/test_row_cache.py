@@ -1,4 +1,4 @@
-"""Reads through the row cache return what the engine has, whatever was written since (rule 60)."""
+"""Reads through the row cache and the span cache return what the engine has, whatever was written since (rule 60)."""
 
 import gc
 import random
@@ -7,16 +7,17 @@ from pathlib import Path
 import pytest
 
 from dsdb.storage import mvcc
-from dsdb.storage.columnar import row_cache
+from dsdb.storage.columnar import row_cache, span_cache
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.rows import CachedRows, DeltaRows, FoldedRows
+from dsdb.storage.columnar.span_cache import SpanCache
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.errors import CorruptionError, DiskFullError
-from dsdb.storage.keys import point_span, prefix_span
+from dsdb.storage.keys import Span, point_span, prefix_span
 from dsdb.storage.versions import Intent, IntentsFoundError, View
 from tests.sim import row_cache_mutants
 from tests.storage.columnar.test_dead_spans import OTHER, OWN, Table, codec, key_of
@@ -29,10 +30,12 @@ class CachedTable(Table):
         super().__init__(engine or MemoryEngine())
         self.row_cache = RowCache(Blocks(self.engine, self.cache), ColumnCache(bytes_max * row_cache.BUDGET_PART))
         self.stored = FoldedRows(Blocks(self.engine))
-        self.cached = CachedRows(self.stored, self.row_cache)
+        self.span_cache = SpanCache(bytes_max)
+        self.cached = CachedRows(self.stored, self.row_cache, self.span_cache)
 
     def _note_write(self, batch):
         self.row_cache.note_write(batch)
+        self.span_cache.note_write(batch)
         super()._note_write(batch)
 
     def lay(self, number, attempt, *, deletes, sequence=0):
@@ -46,6 +49,14 @@ def outcome(read, *arguments):
         return read(*arguments)
     except IntentsFoundError as error:
         return error.intents
+
+
+def rows_of(rows, *scan):
+    try:
+        keys, values, _, _ = rows.first_rows(*scan)
+    except IntentsFoundError:
+        return None
+    return keys if scan[-1] else (keys, values)
 
 
 def run(seed):
@@ -82,11 +93,21 @@ def run(seed):
                 assert cached == stored or (
                     not is_row and not stored.ts and cached.ts <= table.threshold and cached.intent == stored.intent
                 )
-        assert table.row_cache.size_bytes <= bytes_max
+        for _ in range(4):
+            low = chance.randrange(len(KEYS) - 1)
+            span = Span(KEYS[low] + chance.choice([b"", b"\x00"]), KEYS[min(low + chance.choice([1, 2, 3, 9]), len(KEYS) - 1)])
+            scan = span, view, chance.random() < 0.3, chance.choice([1, 2, 100]), chance.choice([1, 999, 999]), chance.random() < 0.2
+            expected, found = rows_of(table.stored, *scan), rows_of(table.cached, *scan)
+            # The engine reads in chunks, and so may stop at an intent beyond the rows that it returns.
+            assert found == expected or (expected is None and found == rows_of(table.stored, span, View(ts, OWN, {OTHER: ts}), *scan[2:]))
+        assert max(table.row_cache.size_bytes, table.span_cache.size_bytes) <= bytes_max
 
 
 @pytest.fixture(autouse=True)
-def single_evictions(monkeypatch):
+def eager_caches(monkeypatch):
+    monkeypatch.setattr(span_cache, "SCANS_BEFORE", 1)
+    monkeypatch.setattr(span_cache, "SCANS_BETWEEN", 1)
+    monkeypatch.setattr(row_cache, "MISSES_BEFORE", 2)
     monkeypatch.setattr(row_cache, "EVICTED_AT_ONCE", 1)
 
 
@@ -116,6 +137,21 @@ def test_a_row_is_sought_once_whatever_moves_it_or_clears_other_spans(monkeypatc
     monkeypatch.setattr(table.engine, "first", None)
     assert (table.cached.get_many(KEYS, view), table.cached.key_states(KEYS)) == expected
     assert table.cached.changed(point_span(KEYS[3]), table.clock - 1, view) is None
+
+
+def test_neighbours_and_scanned_spans_need_no_seek_while_others_change(monkeypatch):
+    table = CachedTable()
+    table.load(range(12))
+    view, span = View(table.clock), Span(KEYS[2], KEYS[9])
+    expected = table.stored.get_many(KEYS[:12], view), table.cached.first_rows(span, view, False, 100, 999, False)
+    table.cached.newest(KEYS[:1])
+    table.cached.newest(KEYS[5:6])
+    table.put([14])
+    table.fold()
+    for name in ("first", "scan", "empty_until"):
+        monkeypatch.setattr(table.engine, name, None)
+    assert (table.cached.get_many(KEYS[:12], view), table.cached.first_rows(span, view, False, 100, 999, False)) == expected
+    assert table.cached.first_rows(Span(KEYS[0], KEYS[7]), view, True, 2, 999, False)[0] == (KEYS[6], KEYS[5])
 
 
 def test_a_refused_write_changes_no_cached_row(tmp_path: Path, monkeypatch):
@@ -150,5 +186,5 @@ def test_a_range_without_blocks_does_not_read_the_damaged_block_of_the_next():
     table.engine.write(batch)
     cache = RowCache(Blocks(table.engine), ColumnCache(1 << 20))
     with pytest.raises(CorruptionError):
-        CachedRows(table.stored, cache).get_many([key_of(1)], View(table.clock))
-    assert CachedRows(DeltaRows(table.engine), cache).get_many([key_of(1)], View(table.clock)) == [None]
+        CachedRows(table.stored, cache, SpanCache()).get_many([key_of(1)], View(table.clock))
+    assert CachedRows(DeltaRows(table.engine), cache, SpanCache()).get_many([key_of(1)], View(table.clock)) == [None]
