@@ -79,7 +79,8 @@ class TransactionFactory:
         read_ts: read the past at this timestamp, and write nothing.  start_ts: age of the transaction, if this repeats an earlier attempt.
         spent_s: time that earlier attempts took; it reduces the budget of this one.
         """
-        sender = Sender(self._router, self._oracle, max(BUDGET_S - spent_s, RETRY_BUDGET_MIN_S) if spent_s else BUDGET_S)
+        budget_s, now = max(BUDGET_S - spent_s, RETRY_BUDGET_MIN_S) if spent_s else BUDGET_S, self._router.clock.now
+        sender = Sender(self._router, self._oracle, now, budget_s, budget_s, now())
         sampler = self.sampler
         sampler.countdown -= 1
         sample = None if sampler.countdown else sampler.begin(is_retry=start_ts is not None)

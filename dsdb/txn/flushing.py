@@ -111,7 +111,7 @@ class FlushedWrites:
 
     def sender(self) -> Sender:
         """Return a sender with a full budget for one operation."""
-        return Sender(self._router, self._oracle)
+        return Sender.of(self._router, self._oracle)
 
     async def flush(
         self,

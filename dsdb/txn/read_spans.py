@@ -1,4 +1,4 @@
-"""The spans that a transaction has read, which a refresh must cover (rule 7).
+"""The spans that a transaction has read, which a refresh must cover (rule 7), and the values that it has last read by key.
 
 Invariants:
 - They cover every key that was read, also where no row was found.  They may cover more.
@@ -16,6 +16,10 @@ from dsdb.storage.keys import Span, joined_spans, key_after, point_span
 
 SPANS_MAX = 10_000
 """About 2 MB at a gateway, and 10 refreshes of 1,000 spans.  Joining twice as many takes some 20 ms."""
+CACHED_KEYS_MAX = 256
+"""Keys whose values are kept, the latest ones."""
+CACHED_BYTES_MAX = 4096
+"""Larger values are not kept."""
 CONDENSED_FROM = 4
 """Spans examined for each span of the result; some milliseconds for 1,000."""
 
@@ -29,6 +33,8 @@ class ReadSpans(msgspec.Struct, eq=False):
     _is_merged: bool = True
     present: frozenset[bytes] | set[bytes] = frozenset()
     """Keys of which the transaction only knows that they have rows.  Others only read this."""
+    values: dict[bytes, bytes | None] = {}
+    """The values last read by key, because statements often read a row and change it next.  None for a key without a row."""
 
     def add(self, span: Span) -> None:
         """Add a span."""
@@ -42,6 +48,18 @@ class ReadSpans(msgspec.Struct, eq=False):
     def add_keys(self, keys: Iterable[bytes]) -> None:
         """Add single keys."""
         self._keys += keys
+        if len(self._keys) >= SPANS_MAX:
+            self._merge()
+
+    def add_rows(self, keys: Sequence[bytes], values: Iterable[bytes | None]) -> None:
+        """Add single keys, and keep those of their values that are not large, in place of the oldest ones."""
+        self._keys += keys
+        kept = self.values
+        for key, value in zip(keys, values) if len(keys) <= CACHED_KEYS_MAX else ():
+            if value is None or len(value) <= CACHED_BYTES_MAX:
+                kept[key] = value
+        while len(kept) > CACHED_KEYS_MAX:
+            del kept[next(iter(kept))]
         if len(self._keys) >= SPANS_MAX:
             self._merge()
 

@@ -42,14 +42,14 @@ from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.isolation.checks import Check
-from dsdb.txn.isolation.read_snapshot import CACHED_KEYS_MAX, ReadSnapshot
+from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.locking.row_locks import TxnLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import changes_collected_error, future_read_error
 from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, RangeReads, ScanAsked
-from dsdb.txn.read_spans import UnrecordedReadSpans
+from dsdb.txn.read_spans import CACHED_KEYS_MAX, UnrecordedReadSpans
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.writes import TxnWrites
 
@@ -137,19 +137,9 @@ class TxnReads(TxnWrites, eq=False):
 
     def checked(self) -> AbstractContextManager[None]:
         """Read at a fresh timestamp, and check these reads at the commit (rule 36).  Under SERIALIZABLE nothing changes."""
-        return _NO_CONTEXT if self._weak is None else self._checked(self._weak)
-
-    @contextlib.contextmanager
-    def _checked(self, weak: WeakLevel) -> Iterator[None]:
-        outer, inner = self._snapshot, ReadSnapshot(sequence=self._buffer.sequence)
-        self._snapshot = inner
-        weak.checked.append(inner)
-        try:
-            yield
-        finally:
-            self._snapshot = outer
-            weak.checked.remove(inner)
-            weak.close(inner)
+        if self._weak is None:
+            return _NO_CONTEXT
+        return _CheckedReads(self, self._weak, ReadSnapshot(sequence=self._buffer.sequence), self._snapshot)
 
     def rollback_to(self, savepoint: int) -> None:
         """Discard the writes after a savepoint, and all later savepoints.  Below SERIALIZABLE, also the checks after it."""
@@ -210,7 +200,7 @@ class TxnReads(TxnWrites, eq=False):
             await (self._undo_flushed() if self._past is None else self.read_timestamp())
         snapshot, expected, self._expected = self._snapshot, self._expected, None
         asked, found = keys, None
-        if snapshot.values or self._buffer.by_key:
+        if snapshot.reads.values or self._buffer.by_key:
             found = self._known_values(keys, mark)
             asked = list(filterfalse(found.__contains__, keys)) if found else keys
         if not asked:
@@ -232,15 +222,16 @@ class TxnReads(TxnWrites, eq=False):
             else:
                 values, is_recorded = await self.get(asked, mark, is_recorded=is_recorded), False
         if is_recorded:
-            snapshot.note_rows(asked, values)
+            snapshot.reads.add_rows(asked, values)
             if mark is not None and self._flushed is not None:
-                snapshot.values.clear()
+                snapshot.reads.values.clear()
         return list(map((found | dict(zip(asked, values))).__getitem__, keys)) if found else values
 
     def _known_values(self, keys: Sequence[bytes], mark: Mark | None) -> dict[bytes, bytes | None]:
         """Return the values of those keys that the transaction has written, or has read at its timestamp."""
         # The snapshot has the values of the newest flushed writes, which a reader at a mark may not see.
-        known, buffer, found = self._snapshot.values if mark is None or self._flushed is None else {}, self._buffer, {}
+        known = self._snapshot.reads.values if mark is None or self._flushed is None else {}
+        buffer, found = self._buffer, {}
         for key in known.keys() & keys if known else ():
             found[key] = known[key]
         for key in buffer.by_key.keys() & keys if buffer.by_key else ():
@@ -265,7 +256,7 @@ class TxnReads(TxnWrites, eq=False):
             if self._flushed is not None:
                 await self._undo_flushed()
             snapshot, own = self._snapshot, self._buffer.by_key
-            found = {key: snapshot.values[key] is not None for key in keys if key in snapshot.values}
+            found = {key: snapshot.reads.values[key] is not None for key in keys if key in snapshot.reads.values}
             asked = [key for key in keys if key not in own and key not in found and key not in snapshot.reads.present]
             found.update(zip(asked, [value is not None for value in await self.get(asked, is_recorded=False)]))
             snapshot.reads.add_present([key for key in asked if found[key]])
@@ -288,7 +279,9 @@ class TxnReads(TxnWrites, eq=False):
         weak, written, ask = self._weak, self._buffer.by_key, _LockOptions(wait, timeout_s, strength)
         rest = sorted(set(keys).difference(written))
         try:
-            if weak is None or (self._snapshot is weak.statement and strength is not _KEY_SHARE):
+            if not rest and strength is _KEY_SHARE:
+                found = _Locked()
+            elif weak is None or (self._snapshot is weak.statement and strength is not _KEY_SHARE):
                 found = await self._lock(rest, ask, self._snapshot)
             else:
                 found = await self._lock_weakly(rest, ask, weak)
@@ -392,7 +385,7 @@ class TxnReads(TxnWrites, eq=False):
                 await self._move_read_ts(current, reply.ts, rest[0])
                 continue
             if snapshot is not None:
-                snapshot.note_rows(keys, values)
+                snapshot.reads.add_rows(keys, values)
             if weak is not None:
                 weak.note_locked(keys, values, ts, snapshot)
                 if weak.may_borrow:
@@ -428,12 +421,12 @@ class TxnReads(TxnWrites, eq=False):
         """Read the keys that the transaction has locked before, without a request.  If a lock was lost, the commit still finds a change."""
         weak = self._weak
         if weak is None:
-            granted, known = self._own_locks().granted, self._snapshot.values
+            granted, known = self._own_locks().granted, self._snapshot.reads.values
             return {key: (True, known[key]) for key in keys if key in granted and granted[key] >= strength and key in known}
         is_query = strength is _KEY_SHARE and self._snapshot is weak.statement
         held = {} if is_query else weak.held_values(keys, strength)
         if snapshot is not None:
-            snapshot.note_rows(list(held), held.values())
+            snapshot.reads.add_rows(list(held), held.values())
         return dict(zip(held, zip(repeat(True), held.values())))
 
     async def _lock_weakly(self, keys: list[bytes], ask: _LockOptions, weak: WeakLevel) -> _Locked:
@@ -497,7 +490,7 @@ class TxnReads(TxnWrites, eq=False):
         if write is None or write.value is None or self._flushed is not None:
             return False
         if self._weak is None:
-            return write.must_be_absent or self._snapshot.values.get(key, b"") is None
+            return write.must_be_absent or self._snapshot.reads.values.get(key, b"") is None
         return write.must_be_absent or ((held := self._weak.held.get(key)) is not None and held[1] is None)
 
     def has_written_row(self, key: bytes) -> bool:
@@ -507,19 +500,18 @@ class TxnReads(TxnWrites, eq=False):
 
     def has_read(self, keys: Sequence[bytes]) -> bool:
         """Tell whether `get` would return these keys from the cache, without a request."""
-        return all(map(self._snapshot.values.__contains__, keys))
+        return all(map(self._snapshot.reads.values.__contains__, keys))
 
     @contextlib.contextmanager
     def unrecorded(self) -> Iterator[UnrecordedReadSpans]:
         """Keep reads out of the spans that a refresh covers, until the context ends."""
         snapshot = self._snapshot
-        reads, cached = snapshot.reads, snapshot.values
-        found = UnrecordedReadSpans(reads)
-        snapshot.reads, snapshot.values = found.spans, {}
+        reads, found = snapshot.reads, UnrecordedReadSpans(snapshot.reads)
+        snapshot.reads = found.spans
         try:
             yield found
         finally:
-            snapshot.reads, snapshot.values = reads, cached
+            snapshot.reads = reads
 
     def note_skipping(self) -> None:
         """Note that a read has left rows out, which no refresh will cover."""
@@ -611,7 +603,7 @@ class TxnReads(TxnWrites, eq=False):
     def _forget_values(self) -> None:
         """Empty the caches of values, because flushed writes have changed."""
         for snapshot in (self._snapshot,) if self._weak is None else (self._weak.statement, *self._weak.outer, *self._weak.checked):
-            snapshot.values.clear()
+            snapshot.reads.values.clear()
 
     def _plan(self, snapshot: ReadSnapshot, deadline: Timestamp | None, *, has_writes: bool = True) -> CommitPlan:
         reads = snapshot.reads
@@ -629,3 +621,21 @@ class TxnReads(TxnWrites, eq=False):
             holds_locks=self._locks is not None and self._locks.holds_any,
             locked=() if self._locks is None else self._locks.keys_besides(self._buffer.by_key),
         )
+
+
+class _CheckedReads(msgspec.Struct):
+    """The context of `TxnReads.checked`."""
+
+    txn: TxnReads
+    weak: WeakLevel
+    inner: ReadSnapshot
+    outer: ReadSnapshot
+
+    def __enter__(self) -> None:
+        self.txn._snapshot = self.inner
+        self.weak.checked.append(self.inner)
+
+    def __exit__(self, *_: object) -> None:
+        self.txn._snapshot = self.outer
+        self.weak.checked.remove(self.inner)
+        self.weak.close(self.inner)

@@ -11,6 +11,7 @@ from functools import partial
 from operator import itemgetter
 from typing import TypeAlias, TypeVar
 
+import msgspec
 import trio
 
 from dsdb.env.pending import Pending
@@ -38,23 +39,27 @@ CUTS_MAX = 10
 """Times that a request is divided by range again, because ranges were split."""
 
 
-class Sender:
+class Sender(msgspec.Struct, eq=False):
     """One for each transaction, and for each background job."""
 
-    room = 0
+    router: Router
+    oracle: OracleClient
+    now: Callable[[], float]
+    """This node's monotonic clock, in seconds."""
+    _budget_max_s: float
+    budget_s: float
+    """Remaining time for a range that does not answer."""
+    _called_at: float = 0.0
+    """End of the last call."""
+    _rounds: int = 0
+    """Rounds in progress.  Only a round as a whole costs budget, not its calls."""
+    room: int = 0
     """Numbers that must stay unused below its timestamps, if the oracle's spacing is too small (rule 58)."""
 
-    def __init__(self, router: Router, oracle: OracleClient, budget_s: float = BUDGET_S) -> None:
-        self.router = router
-        self.oracle = oracle
-        self.now = router.clock.now
-        """This node's monotonic clock, in seconds."""
-        self.budget_s = self._budget_max_s = budget_s
-        """Remaining time for a range that does not answer."""
-        self._called_at = self.now()
-        """End of the last call."""
-        self._rounds = 0
-        """Rounds in progress.  Only a round as a whole costs budget, not its calls."""
+    @classmethod
+    def of(cls, router: Router, oracle: OracleClient, budget_s: float = BUDGET_S) -> "Sender":
+        """Return a sender with a full budget."""
+        return cls(router, oracle, router.clock.now, budget_s, budget_s, router.clock.now())
 
     def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request]) -> FirstTry | None:
         """Begin a `send` of a round without waiting; see `Router.begin`."""
@@ -210,7 +215,7 @@ class Sender:
 
     def for_commit(self) -> "Sender":
         """Return a sender for the commit of flushed writes.  It has the budget that is left, but enough for a fail-over."""
-        sender = Sender(self.router, self.oracle, max(min(self.budget_s + self.now() - self._called_at, BUDGET_S), RETRY_BUDGET_MIN_S))
+        sender = Sender.of(self.router, self.oracle, max(min(self.budget_s + self.now() - self._called_at, BUDGET_S), RETRY_BUDGET_MIN_S))
         sender.room = self.room
         return sender
 

@@ -16,8 +16,6 @@ from itertools import chain, compress
 from operator import not_
 from typing import Protocol
 
-from dsdb.storage.columnar.span_cache import ROWS_MAX, VALUE_BYTES_MAX, FirstRows, SpanCache
-
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -25,6 +23,7 @@ from dsdb.storage.columnar.caches.dead_spans import DeadSpans, KnownDeadSpans
 from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.scans import row_scan
 from dsdb.storage.columnar.scans.skipping import Skipping
+from dsdb.storage.columnar.span_cache import ROWS_MAX, VALUE_BYTES_MAX, FirstRows, SpanCache
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp

@@ -298,7 +298,7 @@ def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
 
     async def too_soon(self: TxnCleaner, jobs: Any, wait_s: float | None = None) -> Any:
         items = [ResolveItem(job.meta.attempt, job.keys, job.commit_ts) for job in jobs if job.commit_ts and not job.is_recorded]
-        await after_commit.resolve(parallel_commit.Sender(self._router, self._oracle), items)
+        await after_commit.resolve(parallel_commit.Sender.of(self._router, self._oracle), items)
         return await settle(self, jobs, wait_s)
 
     patch.setattr(TxnCleaner, "resolve_intents", too_soon)

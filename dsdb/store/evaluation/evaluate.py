@@ -153,7 +153,7 @@ def read_keys(
     try:
         view = View(ts, attempt, replica.passable, replica.committed, sequence)
         rows: Rows = replica.rows
-        if machine.provisional and keys:
+        if machine.provisional.blocks and keys:
             machine.provisional.check_keys_read(keys, view)
             rows = rows_seen_by(replica, view, Span(min(keys), key_after(max(keys))))
         values = rows.get_many(keys, view)
@@ -273,7 +273,7 @@ def scan_span(
         raise Blocked(latch)
     rows: CachedRows | FoldedRows = replica.rows
     try:
-        if machine.provisional:
+        if machine.provisional.blocks:
             if not is_past:
                 machine.provisional.check_span_read(span, view)
             rows = rows_seen_by(replica, view, span)

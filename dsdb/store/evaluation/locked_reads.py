@@ -142,7 +142,7 @@ def newest_values(
     newest = MIN_TIMESTAMP
     met: list[tuple[bytes, Intent]] = []
     values: list[bytes | None] = []
-    if has_intents := bool(provisional):
+    if has_intents := bool(provisional.blocks):
         rows = evaluate.rows_seen_by(replica, View(ts, attempt), Span(keys[0], key_after(keys[-1])))
         met = provisional.foreign_at(keys, attempt, passes_changes=is_sharing)
     for key, state in zip(keys, rows.newest(keys)):

@@ -124,7 +124,7 @@ class ProvisionalBlocks:
         """Load the block intents.  prefix: of their keys (`ReplicaKeys.provisional`).  Raises CorruptionError."""
         self._prefix = prefix
         self._engine = engine
-        self._blocks = sorted(_stored(engine, prefix), key=_identity_of)
+        self.blocks = sorted(_stored(engine, prefix), key=_identity_of)
         self._rows: dict[_Identity, IntentRows] = {}
         """The rows of those that were needed."""
         self.committed = 0
@@ -135,26 +135,26 @@ class ProvisionalBlocks:
         """The cuts of the current write batch, if any."""
 
     def __len__(self) -> int:
-        return len(self._blocks)
+        return len(self.blocks)
 
     def overlapping(self, span: Span) -> list[ProvisionalBlock]:
         """Return the block intents whose spans overlap a span, in the order of their last keys."""
-        return [block for block in self._blocks[bisect_left(self._blocks, span.start, key=_last_key_of) :] if block.first_key < span.end]
+        return [block for block in self.blocks[bisect_left(self.blocks, span.start, key=_last_key_of) :] if block.first_key < span.end]
 
     def cut_by(self, bound: bytes) -> list[ProvisionalBlock]:
         """Return the block intents that a split at a key would cut."""
-        return [block for block in self._blocks if block.first_key < bound < prefix_end(block.last_key)]
+        return [block for block in self.blocks if block.first_key < bound < prefix_end(block.last_key)]
 
     def named(self, keys: Collection[bytes], attempt: AttemptId) -> list[ProvisionalBlock]:
         """Return the block intents of an attempt that begin at one of some keys."""
-        own = [block for block in self._blocks if block.meta.attempt == attempt]
+        own = [block for block in self.blocks if block.meta.attempt == attempt]
         names = set(keys) if own else set()
         return [block for block in own if block.first_key in names]
 
     def find(self, last_key: bytes, attempt: AttemptId, sequence: int) -> ProvisionalBlock | None:
         """Return a block intent by its identity, or None."""
-        place = bisect_left(self._blocks, (last_key, attempt, sequence), key=_identity_of)
-        return next((block for block in self._blocks[place : place + 1] if block.identity == (last_key, attempt, sequence)), None)
+        place = bisect_left(self.blocks, (last_key, attempt, sequence), key=_identity_of)
+        return next((block for block in self.blocks[place : place + 1] if block.identity == (last_key, attempt, sequence)), None)
 
     def own_in(self, span: Span, attempt: bytes | None) -> list[ProvisionalBlock]:
         """Return an attempt's own block intents that overlap a span."""
@@ -162,16 +162,16 @@ class ProvisionalBlocks:
 
     def oldest(self) -> ProvisionalBlock | None:
         """Return the block intent with the lowest timestamp, or None."""
-        return min(self._blocks, key=attrgetter("ts"), default=None)
+        return min(self.blocks, key=attrgetter("ts"), default=None)
 
     def oldest_ts(self) -> Timestamp:
         """Return the lowest timestamp of a block intent, or MAX_TIMESTAMP if there is none."""
-        oldest = self.oldest() if self._blocks else None
+        oldest = self.oldest() if self.blocks else None
         return MAX_TIMESTAMP if oldest is None else oldest.ts
 
     def merge_bytes(self) -> int:
         """Return about how much the commit of all block intents writes, if it rewrites no block of wide rows."""
-        return sum(block.size_bytes + VERSION_BYTES * len(block.actions) for block in self._blocks if block.actions)
+        return sum(block.size_bytes + VERSION_BYTES * len(block.actions) for block in self.blocks if block.actions)
 
     # ---- Rows ----
 
@@ -189,7 +189,7 @@ class ProvisionalBlocks:
 
     def around(self, keys: Sequence[bytes]) -> Iterator[tuple[ProvisionalBlock, int, int]]:
         """Yield the block intents whose spans have some of the keys (ascending), with the bounds of these in `keys`."""
-        for block in self.overlapping(Span(keys[0], key_after(keys[-1]))) if keys and self._blocks else ():
+        for block in self.overlapping(Span(keys[0], key_after(keys[-1]))) if keys and self.blocks else ():
             begin, end = bisect_left(keys, block.first_key), bisect_right(keys, block.last_key)
             if begin < end:
                 yield block, begin, end
@@ -219,7 +219,7 @@ class ProvisionalBlocks:
 
     def foreign_at(self, keys: Sequence[bytes], attempt: bytes | None, *, passes_changes: bool = False) -> list[tuple[bytes, Intent]]:
         """Return other attempts' block intents that hold some of the keys (ascending), as intents at their first keys."""
-        if not self._blocks:
+        if not self.blocks:
             return []
         return [
             (block.first_key, block.intent())
@@ -229,19 +229,19 @@ class ProvisionalBlocks:
 
     def check_keys_read(self, keys: Sequence[bytes], view: View) -> None:
         """Check that no block intent stops a read of keys (in any order).  Raises IntentsFoundError."""
-        if self._blocks:
+        if self.blocks:
             ordered = sorted(keys)
             found = self.around(ordered)
             _stop_at([block for block, begin, end in found if _stops(block, view) and self.held(block, ordered[begin:end])])
 
     def check_span_read(self, span: Span, view: View) -> None:
         """Check that no block intent stops a read of a span.  Raises IntentsFoundError."""
-        if self._blocks:
+        if self.blocks:
             self._check_span(span, view)
 
     def check_refresh(self, span: Span, high: Timestamp, attempt: bytes | None, passable: Mapping[bytes, Timestamp]) -> None:
         """Check that no block intent stops a search for changes up to `high`, which sees none of their rows.  Raises IntentsFoundError."""
-        if self._blocks:
+        if self.blocks:
             self._check_span(span, View(high, attempt, passable))
 
     def _check_span(self, span: Span, view: View) -> None:
@@ -303,13 +303,13 @@ class ProvisionalBlocks:
         return len(block.last_key) + len(block.stored_entry)
 
     def _add(self, batch: WriteBatch, block: ProvisionalBlock, keys: KeyRun | None) -> None:
-        self._blocks.insert(bisect_left(self._blocks, block.identity, key=_identity_of), block)
+        self.blocks.insert(bisect_left(self.blocks, block.identity, key=_identity_of), block)
         put_all(batch, self._prefix, (block,))
         if keys is not None:
             self._keep_rows(block, keys)
 
     def _remove(self, batch: WriteBatch, block: ProvisionalBlock) -> None:
-        del self._blocks[bisect_left(self._blocks, block.identity, key=_identity_of)]
+        del self.blocks[bisect_left(self.blocks, block.identity, key=_identity_of)]
         self._rows.pop(block.identity, None)
         batch.delete(META, self._prefix + block.name)
 
@@ -327,7 +327,7 @@ class ProvisionalBlocks:
 
     def hand_over(self, batch: WriteBatch, start: bytes) -> list[ProvisionalBlock]:
         """Remove and return the block intents at or above a key, for the right side of a split."""
-        moved = self._blocks[bisect_left(self._blocks, start, key=_last_key_of) :]
+        moved = self.blocks[bisect_left(self.blocks, start, key=_last_key_of) :]
         for block in moved:
             assert block.first_key >= start, "a split within a block intent"
             self._remove(batch, block)

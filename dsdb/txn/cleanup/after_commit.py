@@ -261,7 +261,7 @@ class TxnCleaner:
 
         Raises KvError if that is true of none.  wait_s: as in EndTxnRequest.
         """
-        sender = Sender(self._router, self._oracle)
+        sender = Sender.of(self._router, self._oracle)
         left = [(job, job.keys) for job in jobs if job.commit_ts is None or job.is_recorded]
         endings = [_Ending(job, wait_s) for job in jobs if job.commit_ts is not None and not job.is_recorded]
         firsts = [sender.begin(ending.job.meta.anchor, ending.request) for ending in endings]
@@ -302,7 +302,7 @@ class TxnCleaner:
         attempts: dict[bytes, list[AttemptId]] = {}
         for anchor, attempt in records:
             attempts.setdefault(anchor, []).append(attempt)
-        sender = Sender(self._router, self._oracle)
+        sender = Sender.of(self._router, self._oracle)
         try:
             await sender.send_by_range(
                 sorted(attempts),
@@ -372,7 +372,7 @@ async def resolve_spans(
     tries = 0
     while rest:
         try:
-            replies = await Sender(router, oracle).send_by_range(
+            replies = await Sender.of(router, oracle).send_by_range(
                 rest,
                 router.group_spans_by_range,
                 lambda desc, group: ResolveSpansRequest(desc.range_id, attempt, group, commit_ts),

@@ -53,7 +53,7 @@ class ConflictResolver:
         """Push the transaction of an intent, and recover it if it is STAGING; see `TxnPusher.push`."""
         self._counters.pushes += 1
         self.hurry(meta.attempt)
-        sender = Sender(self._router, self._oracle, budget_s=PUSH_S)
+        sender = Sender.of(self._router, self._oracle, budget_s=PUSH_S)
         reply = await sender.send(meta.anchor, lambda desc: PushRequest(desc.range_id, meta, ts, abort, pusher))
         assert isinstance(reply, RecordReply)
         if reply.status is TxnStatus.STAGING:

@@ -102,7 +102,7 @@ class Janitor:
             settled = await self._resolver.push(meta, MAX_TIMESTAMP, abort=True, pusher=Pusher(MAX_TIMESTAMP))
             self._counters.abandoned += settled.status is TxnStatus.ABORTED
             return
-        outcome = await self._resolver.recover(Sender(self._router, self._oracle), meta, record)
+        outcome = await self._resolver.recover(Sender.of(self._router, self._oracle), meta, record)
         if outcome.status not in (TxnStatus.COMMITTED, TxnStatus.ABORTED):
             return
         commit_ts = outcome.ts if outcome.status is TxnStatus.COMMITTED else None

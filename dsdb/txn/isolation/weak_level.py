@@ -22,7 +22,8 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import WriteBuffer, sequence_of
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.isolation.checks import Check, Checks
-from dsdb.txn.isolation.read_snapshot import CACHED_BYTES_MAX, CACHED_KEYS_MAX, ReadSnapshot
+from dsdb.txn.isolation.read_snapshot import ReadSnapshot
+from dsdb.txn.read_spans import CACHED_BYTES_MAX, CACHED_KEYS_MAX, ReadSpans
 from dsdb.txn.sender import Sender
 
 LATEST_AGE_MAX_S = 0.1
@@ -132,8 +133,7 @@ class WeakLevel(msgspec.Struct, eq=False):
         """Add the reads of a snapshot of checked reads to the checks, and empty it."""
         if checked.ts is not None:
             self.checks.add_reads(checked.reads, Check(checked.ts, checked.sequence))
-        empty = ReadSnapshot()
-        checked.ts, checked.reads, checked.values = None, empty.reads, empty.values
+        checked.ts, checked.reads = None, ReadSpans()
 
     async def before_flush(self, sender: Sender, attempt: AttemptId, ts: Timestamp) -> None:
         """Refresh the checks of the buffered keys up to `ts`, from which their flush checks them (rule 37).  Raises KvError."""

@@ -214,7 +214,7 @@ class LockHeartbeats:
 
     async def _send_by_range(self, keys: Sequence[bytes], make: Callable[[RangeDescriptor, tuple[bytes, ...]], Request]) -> None:
         try:
-            sender = Sender(self._router, self._oracle, budget_s=SEND_TIMEOUT_S)
+            sender = Sender.of(self._router, self._oracle, budget_s=SEND_TIMEOUT_S)
             await sender.send_by_range(keys, self._router.group_keys_by_range, make, items_max=LOCKED_KEYS_MAX)
         except KvError as error:
             log.info("some leaseholders did not answer a heartbeat or unlock; locks there expire: %s", error)
