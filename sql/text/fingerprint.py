@@ -15,7 +15,6 @@ Not here: which literals become parameters (`dsdb.sql.bind.literal_parameters`).
 import re
 from functools import lru_cache
 from itertools import accumulate, chain
-from typing import NamedTuple
 
 import msgspec
 
@@ -34,7 +33,7 @@ _PIECE = re.compile(rf"((?:{_SKIPPED})*)(?:(?=('?))('[^']*+(?:''[^']*+)*'|[0-9]+
 """Matches the text up to a literal, a quote if that is a string, and the literal; or the rest of the text."""
 
 
-class Fingerprint(NamedTuple):
+class Fingerprint(msgspec.Struct, frozen=True):
     """A text without its literals.  pieces: the texts around them; quotes: for each a quote if it is a string, else nothing."""
 
     pieces: tuple[str, ...]

@@ -357,8 +357,9 @@ def test_a_request_means_the_same_as_its_messages(has_parse, is_described, value
     bind = message(b"B", b"\0s\0", struct.pack(">hh", 0, len(values)), *fields, bytes(2))
     whole = has_parse * message(b"P", b"s\0SELECT\0", bytes(2)) + bind + is_described * message(b"D", b"P\0")
     whole += message(b"E", bytes(5)) + message(b"S")
-    assert isinstance(decode_request(whole), Run)
+    forms = {}
+    assert isinstance(decode_request(whole, forms), Run)
     for data in (whole, whole[:at], whole[:at] + damage + whole[at + 1 :], message(b"Q", damage, b"\0")[:at]):
-        if (request := decode_request(data)) is not None:
+        if (request := decode_request(data, forms)) is not None:
             expected = decode_messages(MessageReader(message_bytes_max=1_000).receive(data))
             assert (request.messages() if isinstance(request, Run) else [request]) == expected

@@ -141,16 +141,38 @@ class Sync(msgspec.Struct, frozen=True):
     """Ends a group of messages.  The node answers with ReadyForQuery, also after an error."""
 
 
-class Run(msgspec.Struct, frozen=True):
-    """The messages that most clients send for a statement: perhaps a Parse, a Bind of the unnamed portal, its Execute, and Sync."""
+class RunForm(msgspec.Struct, eq=False):
+    """The messages that most clients send for a statement: perhaps a Parse, a Bind of the unnamed portal, its Execute, and Sync.
+
+    They repeat with the same bytes, except for the values of the Bind and its length.
+    """
 
     parse: Parse | None
     bind: Bind
+    """Without its values."""
     execute: Execute
+    start: tuple[bytes, int, bytes]
+    """The bytes before the Bind's length; how many of all bytes that does not count; and those between it and the values."""
+    tail: bytes
+    """The bytes after the values."""
+    layout: struct.Struct
+    """Of the bytes before the values."""
+    length_sizes: tuple[int, ...]
+    """A 4 for each value."""
+    bound: Any = None
+    """For the connection: what it has found out when it last handled the Bind."""
+
+
+class Run(msgspec.Struct, frozen=True):
+    """The messages of a `RunForm`, with the values of their Bind."""
+
+    form: RunForm
+    values: tuple[bytes | None, ...]
 
     def messages(self) -> "list[ClientMessage]":
         """Return them one by one."""
-        return [each for each in (self.parse, self.bind, self.execute, Sync()) if each is not None]
+        bind = msgspec.structs.replace(self.form.bind, values=self.values)
+        return [each for each in (self.form.parse, bind, self.form.execute, Sync()) if each is not None]
 
 
 class Terminate(msgspec.Struct, frozen=True):
@@ -195,6 +217,8 @@ _PARSE, _BIND, _QUERY, _COPY_DATA = b"PBQd"
 _REPEATED = frozenset(b"PDESCH")
 """Types of the messages that clients send again and again with the same bytes, so that their decoding is cached."""
 CACHED_MAX, CACHED_BYTES_MAX = 1_024, 4_096
+FORMS_MAX = 128
+"""Forms of Runs that a connection keeps."""
 _HEAD = struct.Struct(">BI")
 _RUN_END = message(b"E", bytes(5)) + message(b"S")
 _RUN_ENDS = {_RUN_END: Execute(portal=""), message(b"D", b"P\0") + _RUN_END: Execute(portal="", is_described=True)}
@@ -238,21 +262,46 @@ def decode_first(data: bytes) -> FirstMessage:
     return Startup(minor=code & 0xFFFF, parameters=parameters)
 
 
-def decode_request(data: bytes) -> Query | Run | None:
-    """Decode bytes that are exactly one valid Query or Run, as most reads are.  Return None for all others."""
+def decode_request(data: bytes, forms: dict[bytes, RunForm]) -> Query | Run | None:
+    """Decode bytes that are exactly one valid Query or Run, as most reads are.  Return None for all others.
+
+    forms: a cache for one connection, by the name or the text of the statement.
+    """
     try:
-        kind, length = _HEAD.unpack_from(data)
-        if kind == _QUERY:
-            return Query(text=data[HEAD_BYTES:-1].decode()) if data.find(0, HEAD_BYTES) == length == len(data) - 1 else None
-        parse: Any = None
-        if kind == _PARSE and length <= CACHED_BYTES_MAX:
-            parse, data = _decode_repeated(kind, data[HEAD_BYTES : length + 1]), data[length + 1 :]
-            kind, length = _HEAD.unpack_from(data)
-        if kind != _BIND or (execute := _RUN_ENDS.get(data[length + 1 :])) is None or data[HEAD_BYTES]:
-            return None
-        return Run(parse, _bind(data[HEAD_BYTES : length + 1]), execute)
-    except (struct.error, UnicodeDecodeError, ProtocolError):
+        if data[0] == _QUERY:
+            is_whole = data.find(0, HEAD_BYTES) == len(data) - 1 == _HEAD.unpack_from(data)[1]
+            return Query(text=data[HEAD_BYTES:-1].decode()) if is_whole else None
+        if (form := forms.get(key := data[HEAD_BYTES : data.find(0, HEAD_BYTES + 1)])) is not None and len(data) > form.layout.size:
+            (before, outside, head), read = form.start, BytesIO(data).read
+            if form.layout.unpack(read(form.layout.size)) == (before, len(data) - outside, head):
+                # A NULL, or a wrong length, takes the tail too.
+                values = tuple(map(read, map(int.from_bytes, map(read, form.length_sizes))))
+                if read() == form.tail:
+                    return Run(form, values)
+        return _first_run(data, forms, key)
+    except (IndexError, struct.error, UnicodeDecodeError, ProtocolError):
         return None
+
+
+def _first_run(data: bytes, forms: dict[bytes, RunForm], key: bytes) -> Run | None:
+    """Decode a Run field by field, and keep its form."""
+    at = _HEAD.unpack_from(data)[1] + 1 if data[0] == _PARSE else 0
+    kind, length = _HEAD.unpack_from(data, at)
+    end = at + 1 + length
+    if kind != _BIND or at > CACHED_BYTES_MAX or (execute := _RUN_ENDS.get(data[end:])) is None or data[at + HEAD_BYTES]:
+        return None
+    parse: Any = _decode_repeated(_PARSE, data[HEAD_BYTES:at]) if at else None
+    bind = _bind(data[at + HEAD_BYTES : end])
+    values_at = data.index(0, at + HEAD_BYTES + 1) + 5 + 2 * len(bind.formats)
+    start, tail = (data[: at + 1], len(data) - length, data[at + HEAD_BYTES : values_at]), data[end - 2 - 2 * len(bind.result_formats) :]
+    if (form := forms.get(key)) is None or (form.start, form.tail) != (start, tail):
+        layout, sizes = struct.Struct(f">{at + 1}sI{len(start[2])}s"), (4,) * len(bind.values)
+        form = RunForm(parse, msgspec.structs.replace(bind, values=()), execute, start, tail, layout, sizes)
+        if len(forms) >= FORMS_MAX:
+            forms.clear()
+        if values_at + len(tail) + 8 * len(sizes) <= CACHED_BYTES_MAX:
+            forms[key] = form
+    return Run(form, bind.values)
 
 
 def decode_messages(messages: list[tuple[int, bytes]]) -> list[ClientMessage]:

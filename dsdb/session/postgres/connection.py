@@ -21,11 +21,13 @@ from typing import Any
 
 import pyarrow as pa
 import trio
+from msgspec.structs import replace
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.postgres.frames import MessageReader
 from dsdb.protocol.postgres.messages import (
     BIND_COMPLETE,
+    CACHED_BYTES_MAX,
     CLOSE_COMPLETE,
     EMPTY_QUERY,
     NO_DATA,
@@ -43,6 +45,7 @@ from dsdb.protocol.postgres.messages import (
     Parse,
     Query,
     Run,
+    RunForm,
     Sync,
     TooLarge,
     command_complete,
@@ -62,7 +65,7 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.postgres.copying import CopyServer
 from dsdb.session.postgres.function_calls import FunctionCalls
-from dsdb.session.postgres.parameters import decoded_parameters, slow_parameters
+from dsdb.session.postgres.parameters import decoded_parameters, decoder, slow_parameters
 from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, describe_rows, fetch_statement, row_form
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.session import Session
@@ -123,6 +126,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._copying = CopyServer(self, limits)
         self._statements = PreparedStatements(self._state)
         self._portals: dict[str, Portal] = {}
+        self._forms: dict[bytes, RunForm] = {}
         # The connection has begun the open transaction, not the client.
         self._is_implicit = False
         # An interrupted Query or Sync has not been answered by ReadyForQuery.
@@ -354,12 +358,18 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _answer(self, result: Result, binary: tuple[bool, ...], portal: Portal | None = None) -> str:
         """Send the rows of a result, and return its command tag.  Its columns come first, unless its portal was not described."""
-        if (rows := result.rows) is None and result.batches is None:
-            if portal is not None and portal.is_described:
+        is_described, rows = portal is None or portal.is_described, result.rows
+        if portal is not None:
+            portal.tag, portal.has_rows = result.tag, rows is not None or result.batches is not None
+            if not is_described and (described := portal.prepared.described) is not None and (described.columns or ()) != result.columns:
+                result = await _as_described(result, portal.prepared)
+                rows = result.rows
+        if rows is None and result.batches is None:
+            if is_described and portal is not None:
                 self._outbox.append(NO_DATA)
             return result.tag
         description, _, encode = row_form(result.columns, binary, self._state.settings.of_rows)
-        if portal is None or portal.is_described:
+        if is_described:
             self._outbox.append(description)
             self._outbox_bytes += len(description)
         if rows is None or len(rows) > PART_ROWS:
@@ -385,17 +395,50 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _run_request(self, message: Run) -> type | None:
         """Handle the messages of a Run.  Return Bind if those after the Bind have returned to the inbox."""
-        if message.parse is not None:
-            await self._parse(message.parse)
-        portal = await self._bind(message.bind, QUERY)
-        if self._is_implicit or self.session.is_interrupted or type(portal.prepared.statement) is not ParsedStatement:
-            self._inbox.extendleft((Sync(), message.execute))
-            return Bind
-        self.session.begin_statement(QUERY, portal.prepared.text)
-        portal.is_described, self._has_run = message.execute.is_described, True
-        tag = await self._answer(await self._run_portal(portal, True), portal.binary, portal)
+        state, session, form = self._state, self.session, message.form
+        if (portal := self._bind_again(form, message.values)) is None:
+            if form.parse is not None:
+                await self._parse(form.parse)
+            portal = await self._bind(replace(form.bind, values=message.values), QUERY)
+            if self._is_implicit or session.is_interrupted or not portal.prepared.is_planned:
+                self._inbox.extendleft((Sync(), form.execute))
+                return Bind
+            portal.is_described = form.execute.is_described
+            self._note_bound(form, portal.prepared)
+        session.begin_statement(QUERY, portal.prepared.text)
+        session.parameters, self._has_run = portal.parameters, True
+        statement: Any = portal.prepared.statement
+        result = await session.executor.run(state, statement, portal.parameters)
+        if result.notices:
+            self.queue(b"".join(map(notice_response, result.notices)))
+        tag = await self._answer(result, portal.binary, portal)
         self._outbox.append(command_complete(tag))
         return None
+
+    def _note_bound(self, form: RunForm, prepared: Prepared) -> None:
+        """Keep the statement and the decoder of a Run, unless the next one may mean another statement or other types."""
+        is_same = form.parse is None if form.bind.statement else form.parse is not None and not form.parse.name and not prepared.described
+        if is_same and not prepared.needs_catalog and len(prepared.text) <= CACHED_BYTES_MAX and prepared.parameters <= VALUES_MAX:
+            form.bound = prepared, decoder(form.bind.formats, prepared)
+
+    def _bind_again(self, form: RunForm, values: tuple[bytes | None, ...]) -> Portal | None:
+        """Do the Parse and the Bind of a Run as the last time.  Return None, without an effect, if the session's state has a say."""
+        if form.bound is None or self._is_implicit or self._inbox_bytes > BYTES_MAX:
+            return None
+        state, (prepared, decode) = self._state, form.bound
+        has_failed = state.transaction is not None and state.transaction.status is _FAILED
+        if has_failed or state.cursors.by_name or state.prepared.get(form.bind.statement) is not prepared.described:
+            return None
+        try:
+            parameters = decode(values, prepared, state.settings, [])
+        except (SqlError, ClockWordError):
+            return None
+        if form.parse is not None:
+            self._statements.by_name[""], self._unchecked = prepared, (prepared, self._outbox, len(self._outbox))
+            self._outbox.append(PARSE_COMPLETE)
+        self._outbox.append(BIND_COMPLETE)
+        portal = self._portals[""] = Portal(prepared, parameters, form.bind.result_formats, form.execute.is_described)
+        return portal
 
     async def _parse(self, message: Parse) -> None:
         name, self._unchecked = message.name, None
@@ -498,7 +541,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self.queue(command_complete(await self._copying.run(prepared.statement, is_last=is_last)))
             return
         if portal.tag is None and not message.rows_max:
-            tag = await self._answer(await self._run_portal(portal, is_last), portal.binary, portal)
+            assert prepared.statement is not None, "a cursor has a tag"
+            tag = await self._answer(await self.run_statement(prepared.statement, portal.parameters, is_last), portal.binary, portal)
             self._outbox.append(command_complete(tag))
             return
         if portal.tag is None:
@@ -523,30 +567,18 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         rows = await self._send_rows(Result("SELECT", columns=result.columns, batches=result.batches), portal.binary)
         self.queue(PORTAL_SUSPENDED if rows.sent == message.rows_max else command_complete(portal.tag or rows.tag))
 
-    async def _run_portal(self, portal: Portal, is_last: bool) -> Result:
-        """Run the statement of a portal, and check its result against the columns that the client may have been told.  Raises SqlError."""
-        prepared = portal.prepared
-        assert type(prepared.statement) is ParsedStatement, prepared.text
-        result = await self.run_statement(prepared.statement, portal.parameters, is_last)
-        portal.tag, portal.has_rows = result.tag, result.rows is not None or result.batches is not None
-        if portal.is_described or (described := prepared.described) is None:
-            return result
-        if (described.columns if portal.has_rows else described.columns or ()) == result.columns:
-            return result
-        if described.columns is None and prepared.was_told:
-            # Only running it tells the columns of BACKUP and the like, and a client cannot read rows that it was told not to expect.
-            return Result(result.tag) if result.batches is None else result
-        return await check_columns(PreparedCall(statement=described.statement, parameters=(), columns=described.columns), result)
-
     async def _open_portal(self, name: str, portal: Portal, rows_max: int = 0) -> None:
         """Run the statement of a portal whose rows are read in steps.  rows_max: of the first step."""
         statement = portal.prepared.statement
         assert isinstance(statement, ParsedStatement), portal.prepared.text
         self._state.portal_rows_max = 0 if statement.row_tree is None else rows_max
         try:
-            result = await self._run_portal(portal, False)
+            result = await self.run_statement(statement, portal.parameters, False)
         finally:
             self._state.portal_rows_max = 0
+        portal.tag, portal.has_rows = result.tag, result.has_rows
+        if not portal.is_described:
+            result = await _as_described(result, portal.prepared)
         if portal.is_described:
             self.queue(describe_rows(result.columns if result.has_rows else None, portal.binary))
         if result.has_rows:
@@ -609,7 +641,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     def _take(self, data: bytes) -> None:
         self._has_run, size, encoding = False, len(data), self._state.settings.encoding
-        if size <= self._reader.whole_bytes_max and (encoding is None or data.isascii()) and (request := decode_request(data)) is not None:
+        is_plain = size <= self._reader.whole_bytes_max and (encoding is None or data.isascii())
+        if is_plain and (request := decode_request(data, self._forms)) is not None:
             self._inbox.append(request)
             self._inbox_bytes += size
             return
@@ -619,6 +652,16 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if encoding is not None:
             messages = [from_client(kind, fields, encoding) for kind, fields in messages]
         self._inbox += decode_messages(joined_rows(messages) if self.is_reading_input else messages)
+
+
+async def _as_described(result: Result, prepared: Prepared) -> Result:
+    """Check the result of a portal against the columns that the client may have been told.  Raises FeatureNotSupportedError."""
+    if (described := prepared.described) is None:
+        return result
+    if described.columns is None and prepared.was_told and result.batches is None:
+        # Only running it tells the columns of BACKUP and the like, and a client cannot read rows that it was told not to expect.
+        return Result(result.tag)
+    return await check_columns(PreparedCall(statement=described.statement, parameters=(), columns=described.columns), result)
 
 
 def reported_settings(settings: Settings, told: Settings | None = None) -> bytes:

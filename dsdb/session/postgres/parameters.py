@@ -37,11 +37,13 @@ def decoded_parameters(message: Bind, prepared: Prepared, settings: Settings) ->
             f'bind message supplies {len(message.values)} parameters, but prepared statement "{message.statement}" requires '
             f"{prepared.parameters}"
         )
-    return (prepared.decoders.get(message.formats) or _decoder(message.formats, prepared))(message.values, prepared, settings, [])
+    return decoder(message.formats, prepared)(message.values, prepared, settings, [])
 
 
-def _decoder(formats: tuple[bool, ...], prepared: Prepared) -> Decoder:
-    """Compile the decoder for the Binds that have some formats.  Integers and ASCII texts need no further call."""
+def decoder(formats: tuple[bool, ...], prepared: Prepared) -> Decoder:
+    """Return the decoder for the Binds that have some formats.  It needs no further call for integers and ASCII texts."""
+    if (found := prepared.decoders.get(formats)) is not None:
+        return found
     pairs = list(zip(prepared.types, cycle(formats or [False])))
     known = {
         (type_, is_binary): (type_, 0, _INTEGER_BYTES.get(type_, 0), type_ in PLAIN_TEXTS, True)
