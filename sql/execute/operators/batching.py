@@ -5,26 +5,25 @@
     run for row 3 ─ get(c) ─┘                 └─ done
 
 Each run is a coroutine that stops at its next read.  When all have stopped, one request for each range answers them.  This turns any
-nested loop or correlated sub-query into a batched lookup, whatever its plan is.  Calls of a function of plpyarrow are shared alike.
+nested loop or correlated sub-query into a batched lookup, whatever its plan is.  Calls of some functions are shared alike.
 
 Invariants:
-- Runs take turns only at their reads.  So whatever else they await, such as the engine, sees an ordinary task.
-- The runs have no effects, because their order is not that of their rows.
+- Runs take turns only at their reads, or to wait for each other.  So whatever else they await, such as the engine, sees an ordinary task.
+- Runs that share their reads have no effects, because their order is not that of their rows.
 """
 
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
-from itertools import islice
-from typing import Any, TypeVar, cast
+from itertools import accumulate, chain, repeat
+from operator import getitem
+from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
-from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.ports.transactions import SpanScan
-from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.table.table_rows import Row
 
 RUNS_MAX = 64
@@ -32,15 +31,17 @@ RUNS_MAX = 64
 CALLS_MAX = 512
 """The same for runs that only call functions."""
 
-_GET, _SCAN = "get", "scan"
 
 T = TypeVar("T")
+Answer: TypeAlias = Callable[[Any, Run], Awaitable[Sequence[Any]]]
+"""Returns a result for each of some keys, spans or rows of arguments."""
 
 
-class _Read(msgspec.Struct):
-    """kind: _GET for keys, _SCAN for spans, or the function for rows of arguments."""
+class _Request(msgspec.Struct):
+    """answer: None to wait for the next round."""
 
-    kind: str | VectorFunction
+    lockstep: "Lockstep"
+    answer: Answer | None
     items: Sequence[Any]
 
 
@@ -54,33 +55,87 @@ def suspend(message: object) -> Generator[object, Any, Any]:
     return (yield message)
 
 
-class _BatchedReader:
-    """Implements `Reader` for runs that are in lockstep."""
+def _get(keys: Sequence[bytes], run: Run) -> Awaitable[Sequence[Any]]:
+    return run.reader.get(keys)
+
+
+def _scan(scans: Sequence[SpanScan], run: Run) -> Awaitable[Sequence[Any]]:
+    return run.reader.scan_many(scans)
+
+
+class Lockstep:
+    """Drives some coroutines, and implements `Reader` for them.  run: makes their requests."""
+
+    __slots__ = ("_run",)
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+
+    def shared_run(self) -> Run:
+        """Return the run for coroutines that share their reads."""
+        run = self._run
+        return Run(run.execution, run.values, self, run.meter, run.shared, run.ctes, run.local)
 
     @types.coroutine
     def get(self, keys: Sequence[bytes]) -> Generator[object, Any, Any]:
-        return (yield _Read(_GET, keys))
+        """See `Reader`."""
+        return (yield _Request(self, _get, keys))
 
     @types.coroutine
     def scan_many(self, scans: Sequence[SpanScan]) -> Generator[object, Any, Any]:
-        return (yield _Read(_SCAN, scans))
+        """See `Reader`."""
+        return (yield _Request(self, _scan, scans))
+
+    @types.coroutine
+    def ask(self, answer: Answer | None = None, items: Sequence[Any] = ()) -> Generator[object, Any, Any]:
+        """Return the results for some items; without a function, only let the other coroutines run."""
+        return (yield _Request(self, answer, items))
+
+    async def drive(self, coroutines: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
+        """Run coroutines to their ends, and return their results.  In each round they take their turns in their order."""
+        results: list[Any] = [None] * len(coroutines)
+        answers: list[tuple[int, Any]] = list(enumerate(results))
+        try:
+            while answers:
+                asked: defaultdict[Answer | None, dict[int, Sequence[Any]]] = defaultdict(dict)
+                for at, found in answers:
+                    try:
+                        message = coroutines[at].send(found)
+                        while type(message) is not _Request or message.lockstep is not self:
+                            message = coroutines[at].send(await suspend(message))  # it is for trio, or for an outer driver
+                    except StopIteration as end:
+                        results[at] = end.value
+                    else:
+                        asked[message.answer][at] = message.items
+                answers = []
+                for answer, items in asked.items():
+                    answers += items.items() if answer is None else await self._answers(answer, items)
+                answers.sort()
+        except BaseException:
+            for coroutine in coroutines:
+                # `close` alone would not end an asynchronous generator that the coroutine is waiting in.
+                with suppress(_Dropped, RuntimeError):
+                    coroutine.throw(_Dropped())
+                coroutine.close()
+            raise
+        return results
+
+    async def _answers(self, answer: Answer, asked: Mapping[int, Sequence[Any]]) -> Iterable[tuple[int, Any]]:
+        """Make the requests of several coroutines as one, and divide its result among them."""
+        found, ends = await in_step(answer, [*chain(*asked.values())], self._run), [*accumulate(map(len, asked.values()))]
+        return zip(asked, map(getitem, repeat(found), map(slice, [0, *ends], ends)))
 
 
-BATCHED = _BatchedReader()
-
-
-def call_in_step(function: VectorFunction, run: Run, rows: Sequence[Row]) -> Awaitable[list[Any]]:
-    """Call a function for rows of arguments, together with those of the other runs if this one is in lockstep."""
-    if run.reader is BATCHED:
-        return suspend(_Read(function, rows))
-    return call_for_rows(run.execution.services.engine.python, function, rows)
+def in_step(answer: Answer, items: Sequence[Any], run: Run) -> Awaitable[Sequence[Any]]:
+    """Return the results for some items, which join those of the other runs if this one is in lockstep."""
+    return run.reader.ask(answer, items) if type(run.reader) is Lockstep else answer(items, run)
 
 
 async def fill_once(cache: dict[object, Any], key: object, run: Run, compute: Callable[[], Awaitable[Any]]) -> None:
     """Put a missing value into a cache.  Of several runs in lockstep the first computes it, and the others wait for it."""
     pending = (fill_once, key)
-    while pending in cache and run.reader is BATCHED:
-        await BATCHED.get(())
+    while pending in cache and type(run.reader) is Lockstep:
+        await run.reader.get(())  # the first may belong to an outer lockstep, which a read reaches too
     if key not in cache:
         cache[pending] = True
         try:
@@ -93,41 +148,5 @@ async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Cor
     """Do some work without effects for each of a few rows, and return the results in their order."""
     if len(rows) == 1:
         return [await work(rows[0], run)]
-    batched = run.fork()
-    batched.reader, batched.local = BATCHED, run.local
-    return await in_lockstep([work(row, batched) for row in rows], run)
-
-
-async def in_lockstep(coroutines: Sequence[Coroutine[Any, Any, T]], run: Run) -> list[T]:
-    """Run coroutines that read through BATCHED to their ends, and return their results.  run: makes their reads."""
-    results: list[Any] = [None] * len(coroutines)
-    answers: list[tuple[int, Any]] = list(enumerate(results))
-    try:
-        while answers:
-            asked: dict[str | VectorFunction, list[tuple[int, Sequence[Any]]]] = {_GET: [], _SCAN: []}
-            for at, answer in answers:
-                try:
-                    message = coroutines[at].send(answer)
-                    while type(message) is not _Read:
-                        message = coroutines[at].send(await suspend(message))  # it is for trio
-                except StopIteration as end:
-                    results[at] = end.value
-                else:
-                    asked.setdefault(message.kind, []).append((at, message.items))
-            answers = [*await _answers(asked.pop(_GET), run.reader.get), *await _answers(asked.pop(_SCAN), run.reader.scan_many)]
-            for function, calls in asked.items():
-                answers += await _answers(calls, partial(call_in_step, cast(VectorFunction, function), run))
-    except BaseException:
-        for coroutine in coroutines:
-            # `close` alone would not end an asynchronous generator that the coroutine is waiting in.
-            with suppress(_Dropped, RuntimeError):
-                coroutine.throw(_Dropped())
-            coroutine.close()
-        raise
-    return results
-
-
-async def _answers(asked: Sequence[tuple[int, Sequence[Any]]], read: Callable[[list[Any]], Any]) -> list[tuple[int, Any]]:
-    """Make the reads of several runs as one, and divide its result among them."""
-    found = iter(await read([item for _, items in asked for item in items]) if asked else ())
-    return [(at, list(islice(found, len(items)))) for at, items in asked]
+    lockstep = Lockstep(run)
+    return await lockstep.drive([*map(work, rows, repeat(lockstep.shared_run()))])

@@ -17,7 +17,7 @@ import msgspec
 
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
 from dsdb.sql.errors import SqlError, is_catchable
-from dsdb.sql.execute.operators.batching import BATCHED, RUNS_MAX, in_lockstep
+from dsdb.sql.execute.operators.batching import RUNS_MAX, Lockstep
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.properties import is_awaited
@@ -89,10 +89,11 @@ class CallsAhead(msgspec.Struct, eq=False):
         if session.reads_past or session.epoch.is_guarded or is_statement_heavy() or (audit is not None and audit.is_on):
             return []
         reading.reader = txn = execution.root.whole_txn if is_volatile else execution.txn
-        nesting.reader, nesting.steps_max = _CallReader(session, nesting), nesting.steps + STEPS_PER_CALL_MAX * len(rows)
+        lockstep = Lockstep(reading)
+        nesting.reader, nesting.steps_max = _CallReader(session, nesting, lockstep), nesting.steps + STEPS_PER_CALL_MAX * len(rows)
         try:
             with in_formats(session.settings.formats), txn.nested_statement() if is_volatile else nullcontext():
-                found = await in_lockstep([self._call(row) for row in rows], reading)
+                found = await lockstep.drive([*map(self._call, rows)])
         except (OutOfStepError, TableChangedError, SqlError) as error:
             if isinstance(error, SqlError) and not is_catchable(error):
                 raise
@@ -114,15 +115,15 @@ class CallsAhead(msgspec.Struct, eq=False):
 class _CallReader:
     """Implements `Reader` for the statements of the calls."""
 
-    def __init__(self, session: SessionState, nesting: Nesting) -> None:
-        self._session, self._nesting = session, nesting
+    def __init__(self, session: SessionState, nesting: Nesting, lockstep: Lockstep) -> None:
+        self._session, self._nesting, self._lockstep = session, nesting, lockstep
         self._outer = nesting.depth, nesting.atomic, nesting.innermost, session.inputs, session.next_runs, session.caller.reader
 
     def get(self, keys: Sequence[bytes]) -> Awaitable[Any]:
-        return self._read(BATCHED.get, keys)
+        return self._read(self._lockstep.get, keys)
 
     def scan_many(self, scans: Sequence[SpanScan]) -> Awaitable[Any]:
-        return self._read(BATCHED.scan_many, scans)
+        return self._read(self._lockstep.scan_many, scans)
 
     async def _read(self, read: Callable[[Any], Any], items: object) -> Any:
         if is_statement_heavy():

@@ -14,12 +14,11 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 
-from dsdb.sql.execute.operators.groups import sorter
+from dsdb.sql.execute.operators.groups import sorting
 from dsdb.sql.execute.operators.locks import check_count, key_finder, key_finders, locker, unrecorded_run
 from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
-from dsdb.sql.execute.operators.steps import compile_counts, projecting
-from dsdb.sql.ir.scalars import sorted_values
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
+from dsdb.sql.execute.operators.steps import compile_counts
 from dsdb.sql.plan.operators import SkipLocked
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.table.table_rows import Row
@@ -35,14 +34,14 @@ class CompiledCandidates:
 
     def __init__(self, skip: SkipLocked, compile_: Compiler) -> None:
         self.after, self.has_effects = skip.after, skip.has_effects
-        self.search, self._source = compile_(skip.candidates), compile_(skip.source)
+        self.search, self._source = compile_.rows(skip.candidates), compile_.rows(skip.source)
         self.counts = compile_counts(skip.limit, skip.offset, compile_)
         columns = skip.candidates.columns
         self.all_keys = key_finder(skip.tables, columns)
         self._skipping_keys = key_finder([each for each in skip.tables if each.wait is RowWait.SKIP], columns)
         self._finders, self._lock_others = key_finders(skip.tables, RowWait.SKIP, columns), locker(skip.tables, columns)
-        self._order = projecting(sorted_values(skip.order), skip.source.columns, compile_) if skip.order else None
-        self._sort = sorter(skip.order)
+        self.sort = sorting(skip.order, skip.source.columns, compile_) if skip.order else None
+        """Sorts rows as the query does.  They may have changed since the search."""
 
     async def free_rows(self, candidates: Sequence[Row], run: Run) -> dict[Row, list[Row]]:
         """Lock the candidates that are free, and return the rows that the query still gives for each."""
@@ -53,11 +52,7 @@ class CompiledCandidates:
             run.execution.txn.rely_on_locks([key for key in keys if key not in skipped], strength)
         free = [row for row in candidates if skipped.isdisjoint(self._skipping_keys(row))]
         await self._lock_others(free, run)
-        return {row: await collect(self._source, run.with_arguments(row, self.after)) for row in free}
-
-    async def in_order(self, rows: list[Row], run: Run) -> list[Row]:
-        """Sort rows as the query does.  They may have changed since the search."""
-        return rows if self._order is None or len(rows) < 2 else [rows[at] for at in self._sort(await self._order(rows, run))]
+        return {row: await self._source(run.with_arguments(row, self.after), ALL) for row in free}
 
 
 class Candidates:
@@ -96,7 +91,7 @@ class Candidates:
         count = ALL if compiled.has_effects else min(count, ALL)
         with nullcontext() if compiled.has_effects else run.execution.txn.unrecorded():
             searching = run if compiled.has_effects else unrecorded_run(run)
-            found = await collect(compiled.search, searching.with_arguments((count,), compiled.after))
+            found = await compiled.search(searching.with_arguments((count,), compiled.after), ALL)
         run.execution.txn.note_skipping()
         self._waiting, self._searched = deque([row for row in found if row not in self._has_rows]), count if len(found) >= count else 0
 
@@ -118,7 +113,7 @@ class Candidates:
                 self._locked += rows
             found = sum(map(self._has_rows.__getitem__, part))
             count, self._missing = count + found, self._missing - found
-        rows = await compiled.in_order(self._locked, run)
+        rows = list(await compiled.sort(self._locked, run)) if compiled.sort and len(self._locked) > 1 else self._locked
         self._locked = rows[wanted:]
         return rows[:wanted]
 

@@ -10,14 +10,15 @@ Invariants:
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
 from collections import Counter
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence, Set
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence, Set
 from functools import partial
 from typing import Any, Self, TypeAlias, assert_never
 
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
 from dsdb.sql.errors import CardinalityViolationError
-from dsdb.sql.execute.operators.batching import call_in_step, fill_once
+from dsdb.sql.execute.operators.batching import fill_once, in_step
 from dsdb.sql.execute.operators.long_values import ITEM_BYTES, evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.reductions import Reducer
@@ -31,6 +32,7 @@ from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Or, Scalar, column, comparator_of
 from dsdb.sql.plan.operators import PlannedQuery, Subplan, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
+from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.resources.worker_thread import BYTES_MAX, is_statement_heavy
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source, tuple_of
@@ -153,13 +155,19 @@ class AwaitingWriter(ScalarWriter):
     def _awaited_call(self, node: Call) -> str:
         bind, run, values = self.source.bind, self.run, self.source.assign(self._tuple(node.operands, type(self).write), "arguments")
         if node.vector_function is not None:
-            return f"(await {bind(call_in_step, 'call')}({bind(node.vector_function, 'function')}, {run}, [{values}]))[0]"
+            return (
+                f"(await {bind(in_step, 'call')}({bind(partial(_call_for_rows, node.vector_function), 'function')}, [{values}], {run}))[0]"
+            )
         if node.routine is not None:
             return f"await {bind(await_routine, 'call')}({bind(node, 'routine')}, {values}, {run})"
         if (reducer := reducer_of(node, self._compile)) is not None:
             return f"await {bind(reducer.of_array, 'reduce')}({values}, {run})"
         call = f"await {run}.execution.services.effects[{bind(node.name, 'name')}]({run}.execution, *{values})"
         return f"None if None in {values} else {call}" if node.overload.strict else call
+
+
+def _call_for_rows(function: VectorFunction, rows: Sequence[Row], run: Run) -> Awaitable[list[Any]]:
+    return call_for_rows(run.execution.services.engine.python, function, rows)
 
 
 async def _in_thread(evaluate: Evaluator, row: Row, run: Run) -> Any:

@@ -6,119 +6,172 @@ import operator
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
+from itertools import chain
+from operator import itemgetter
 from typing import Any
 
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
-from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Batch, Compiler, Flow, Pipeline
+from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Compiler, Expansion, Flow, Pipeline
 from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import is_plain, write_read_ahead
-from dsdb.sql.execute.operators.row_loops import Compute, Decode, Keep, Match, RowStep, argument_terms, is_quick, positions_of
-from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
-from dsdb.sql.execute.operators.scans import ScanReader, note_large
+from dsdb.sql.execute.operators.row_loops import Convert, Keep, Match, RowStep, argument_terms, is_quick, positions_of, simplified
+from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Collected, Consumer, Producer, Run, collect, give
+from dsdb.sql.execute.operators.scans import BATCHED_ROWS_MAX, READ_ROWS_MAX, SPAN_ROWS_MIN, Pairs, ScanReader, note_large
 from dsdb.sql.execute.operators.steps import equality_key, filtering, project_step, projecting
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.ir.evaluate import ScalarWriter, leaf_of
-from dsdb.sql.ir.scalars import ColumnRef
-from dsdb.sql.plan.operators import Filter, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Project, Scan
+from dsdb.sql.ir.evaluate import ScalarWriter
+from dsdb.sql.ir.scalars import ColumnRef, Constant
+from dsdb.sql.plan.operators import Filter, HashJoin, JoinKind, Limit, MergeJoin, NestedLoop, Project, Scan
 from dsdb.sql.plan.tree.scalars import RUN_COST
+from dsdb.sql.plan.tree.scans import LOOKUP_COST
 from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
-from dsdb.sql.table.table_rows import Row, picker, rows_of
+from dsdb.sql.table.table_rows import Row, picker
 from dsdb.storage.datum import Datum
-from dsdb.storage.python_source import Source, tuple_of
+from dsdb.storage.python_source import Source
 
 MATCHES_MIN = 128
 """If few rows are wanted, a row with this many matches is joined on its own, so that its inner plan can stop early."""
+_SECOND = itemgetter(1)
+LOOKED_UP_ROWS_MAX = 4_096
+"""Rows that one request for the spans of many outer rows may bring."""
 
 
 def write_nested_loop(join: NestedLoop, pipeline: Pipeline, flow: Flow) -> None:
     """Write a nested loop."""
     write_read_ahead(join, pipeline)
-    inner = _lookup_steps(join.inner) if pipeline.compile.joins_operators else None
-    if inner is None:
-        pipeline.push(_compile_nested_loop(join, pipeline.compile), join.columns, flow)
-        return
-    (scan, steps), source = inner, pipeline.source
-    reader = ScanReader(scan)
-    unmatched = (None,) * len(join.inner.columns) if join.kind is JoinKind.LEFT else None
-    match, lookup = Match((Decode(reader.decode, scan.columns), *steps), join.arguments, unmatched), _Lookup(join, reader)
-
-    def take(batch: Batch) -> None:
-        rows, at, size = pipeline.rows(batch), source.local("at"), source.assign(f"max({flow.wanted}, {RUNS_MAX})", "size")
-        with source.block(f"for {at} in range(0, len({rows}), {size})"):
-            pairs = source.assign(f"await {source.bind(lookup.pairs, 'look_up')}({rows}[{at} : {at} + {size}], run)", "pairs")
-            flow.take(Batch(pairs, join.source.columns, (match,)))
-            source.line(f"if {flow.wanted} <= 0: break")
-
-    pipeline.write(join.source, Flow(take, flow.wanted))
+    lookup = _lookup_of(join) if pipeline.compile.joins_operators else None
+    if lookup is None:
+        pipeline.expand(join, _compile_nested_loop(join, pipeline.compile), join.columns, flow)
+    else:
+        pipeline.expand(join, lookup.produce, join.source.columns, Flow(lambda batch: flow.take(batch.then(lookup.match)), flow.wanted))
 
 
-def _lookup_steps(inner: Operator) -> tuple[Scan, list[RowStep]] | None:
-    """Return the scan of an inner plan that reads one key, and the steps of its row, if none of these waits."""
-    steps: list[Keep | Compute] = []
-    while isinstance(inner, Filter | Project) and len(steps) < OPERATORS_MAX:
-        steps.insert(0, Keep(inner.conditions) if isinstance(inner, Filter) else project_step(inner))
-        if not is_quick(steps[0].scalars, inner.source.columns):
-            return None
+def _lookup_of(join: NestedLoop) -> _Lookup | None:
+    """Compile a nested loop whose inner plan reads one key or span, and does nothing that waits or needs all rows of it."""
+    inner, limit, steps = join.inner, None, list[RowStep]()
+    below = 0  # the steps below the LIMIT
+    while isinstance(inner, Filter | Project | Limit) and len(steps) < OPERATORS_MAX:
+        if isinstance(inner, Limit):
+            count = inner.limit.value if isinstance(inner.limit, Constant) and not (inner.offset or limit) else None
+            if not isinstance(count, int) or not 0 < count <= READ_ROWS_MAX:
+                return None
+            limit, below = count, 0
+        else:
+            step = Keep(inner.conditions) if isinstance(inner, Filter) else project_step(inner)
+            if not is_quick(step.scalars, inner.source.columns):
+                return None
+            steps, below = [simplified(step, inner.source.columns), *steps], below + 1
         inner = inner.source
-    if not isinstance(inner, Scan) or not is_plain(inner) or not inner.access.is_single or inner.entry_conditions:
+    if not isinstance(inner, Scan) or not is_plain(inner) or not inner.access.has_one_span or inner.entry_conditions:
         return None
-    if rows_of(inner.access.table).buckets is not None or not is_quick(inner.conditions, inner.columns):
+    is_filtered = bool(inner.conditions) or Keep in map(type, steps[:below] if limit else steps)
+    # A LIMIT and a left join decide on all matches of a row together, but the steps see one at a time.
+    if not inner.access.is_single and (
+        (limit and is_filtered) or (join.kind is JoinKind.LEFT and (is_filtered or Keep in map(type, steps)))
+    ):
         return None
-    return inner, [Keep(inner.conditions), *steps]
+    return _Lookup(join, inner, [Keep(inner.conditions), *steps], limit) if is_quick(inner.conditions, inner.columns) else None
 
 
 class _Lookup:
-    """Reads the one key of a nested loop's inner scan for a batch of rows, with one request."""
+    """Reads the key or the span of a nested loop's inner scan for many rows with one request.  limit: of the rows of each span."""
 
-    def __init__(self, join: NestedLoop, reader: ScanReader) -> None:
-        self._reader, access = reader, reader.scan.access
-        source = Source("keys", "rows, parameters")
-        source.line("keys = []")
+    def __init__(self, join: NestedLoop, scan: Scan, steps: Sequence[RowStep], limit: int | None) -> None:
+        self._reader, self._limit, self._is_point = ScanReader(scan), limit, scan.access.is_point
+        unmatched = (None,) * len(join.inner.columns) if join.kind is JoinKind.LEFT else None
+        self.match = Match((Convert(self._reader.decode, scan.columns), *steps), join.arguments, unmatched)
+        self._expected = scan.estimate.rows / max(scan.share, 1e-9)
+        """The rows of a span."""
+        source = Source("find_all", "rows, parameters")
+        source.line("places = []")
         with source.block("for row in rows"):
-            writer = ScalarWriter(source, [("row", positions_of(join.source.columns))])
+            writer, cut = ScalarWriter(source, [("row", positions_of(join.source.columns))]), source.bind(join.arguments.after, "after")
             writer.arguments = argument_terms(writer, join.arguments)
-            if any(leaf_of(value) is None for (value,) in access.equal):
-                given, cut = tuple_of(list(writer.arguments.values())), source.bind(join.arguments.after, "after")
-                writer.parameters = source.assign(f"(*parameters[:{cut}], *{given}, *parameters[{cut}:])", "inner")
-            source.line("keys.append(None)")
-            access.write_key(source, [writer.called(value) for (value,) in access.equal], "keys[-1] = {}")
-        source.line("return keys")
-        self._keys: Callable[[Sequence[Row], Sequence[Datum]], list[bytes | None]] = source.function()
+            given = ", ".join([f"*parameters[:{cut}]", *writer.arguments.values(), f"*parameters[{cut}:]"])
+            found = scan.access.write_finder(writer, f"({given})")
+            source.line(f"places += {found} or (None,)")
+        source.line("return places")
+        self._find: Callable[[Sequence[Row], Sequence[Datum]], list[Any]] = source.function()
 
-    async def pairs(self, rows: Sequence[Row], run: Run) -> list[tuple[Row, bytes | None]]:
-        """Return each row with the stored row that it joins, or with None."""
-        reader = self._reader
-        if run.meter.spend(int(len(rows) * RUN_COST)):
-            await run.pause()
-        keys = await run_in_thread(self._keys, rows, run.values) if run.meter.is_heavy else self._keys(rows, run.values)
-        stored = await _values_at(keys, run)
+    async def produce(self, rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
+        """Give the items of `match` for some rows."""
+        count, size = 1, max(wanted, RUNS_MAX)
+        if not self._is_point:
+            count = self._limit or min(max(int(4 * self._expected), BATCHED_ROWS_MAX), READ_ROWS_MAX)
+            size = min(size, LOOKED_UP_ROWS_MAX // count)
+            if min(self._expected, count) > 2 * wanted:
+                count, size = self._limit or min(count, max(wanted, SPAN_ROWS_MIN)), 1
+        for at in range(0, len(rows), size):
+            part = rows[at : at + size]
+            if run.meter.spend(int(len(part) * RUN_COST)):
+                await run.pause()
+            places = await run_in_thread(self._find, part, run.values) if run.meter.is_heavy else self._find(part, run.values)
+            if self._is_point:
+                wanted = await consume(await self._by_keys(part, places, run))
+            else:
+                wanted = await self._by_spans(part, places, count, run, consume, wanted)
+            if wanted <= 0:
+                break
+        return wanted
+
+    async def _by_keys(self, rows: Sequence[Row], keys: Sequence[bytes | None], run: Run) -> list[Any]:
+        reader, stored = self._reader, await _values_at(keys, run)
         reader.counter.note(run.execution, len(keys) - keys.count(None), len(stored) - stored.count(None))
-        if reader.row_keys is not None:
-            row_keys = iter(reader.row_keys(list(filter(None, stored)), run.values))
+        if reader.looks_up:
+            row_keys = iter(reader.row_keys(filter(None, stored), run.values))
             stored = await _values_at([entry and next(row_keys) for entry in stored], run)
         if sum(map(len, filter(None, stored))) > BYTES_MAX:
             note_large(list(filter(None, stored)), run)
-        return list(zip(rows, stored))
+        return [*zip(rows, stored)]
+
+    async def _by_spans(self, rows: Sequence[Row], spans: Sequence[Any], count: int, run: Run, consume: Consumer, wanted: int) -> int:
+        """Read the first rows of all spans together, and the rest of each on its own."""
+        reader, asked, joined = self._reader, [*filter(None, spans)], list[tuple[Row, Pairs]]()
+        found = iter(await reader.read(asked, count, run) if asked else ())
+        reader.counter.note(run.execution, len(asked), 0)
+        for row, span in zip(rows, spans):
+            limit, pairs = count, next(found) if span else []
+            joined.append((row, pairs))
+            while len(pairs) == limit and self._limit is None:
+                if (wanted := await consume(await self._items(joined, run))) <= 0:
+                    return wanted
+                span, limit = reader.after(span, pairs[-1][0]), min(4 * limit, READ_ROWS_MAX)
+                [pairs] = await reader.read([span], limit, run)
+                joined = [(row, pairs)] if pairs else []
+        return await consume(await self._items(joined, run))
+
+    async def _items(self, joined: Sequence[tuple[Row, Pairs]], run: Run) -> list[Any]:
+        reader, entries = self._reader, [*chain(*map(_SECOND, joined))]
+        reader.counter.note(run.execution, 0, len(entries))
+        stored: list[Any] = [*map(_SECOND, entries)]
+        if reader.looks_up and entries:
+            run.meter.spend(int((len(entries) - 1) * LOOKUP_COST))
+            stored = await run.reader.get(reader.keys_of_rows(entries, run))
+        if sum(map(len, filter(None, stored))) > BYTES_MAX:
+            note_large(list(filter(None, stored)), run)
+        values = iter(stored)
+        return [(row, pair and next(values)) for row, pairs in joined for pair in pairs or (None,)]
 
 
 async def _values_at(keys: Sequence[bytes | None], run: Run) -> list[bytes | None]:
     """Read each distinct key once.  A key that is None has no value."""
-    distinct = list(dict.fromkeys(filter(None, keys)))
-    found: dict[bytes | None, bytes | None] = dict(zip(distinct, await run.reader.get(distinct))) if distinct else {}
-    return list(map(found.get, keys))
+    distinct = [*dict.fromkeys(filter(None, keys))]
+    values = await run.reader.get(distinct) if distinct else []
+    found: Any = zip(distinct, values)
+    return values if len(values) == len(keys) else [*map(dict(found).get, keys)]
 
 
-def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Producer:
+def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
     """Compile a nested loop that runs its inner plan for many rows in lockstep."""
-    source, inner = compile_(join.source), compile_(join.inner)
-    positions, (names, after) = positions_of(join.source.columns), join.arguments
+    inner, positions, (names, after) = compile_(join.inner), positions_of(join.source.columns), join.arguments
     arguments = picker([positions[name] for name in names])
     unmatched: list[Row] = [(None,) * len(join.inner.columns)] if join.kind is JoinKind.LEFT else []
 
     async def matches(most: int, row: Row, run: Run) -> list[Row] | None:
         """Join one row; None if its matches may exceed the limit."""
-        others = await collect(inner, run.with_arguments(arguments(row), after), most)
-        return None if len(others) >= most else [row + other for other in others or unmatched]
+        others = Collected(most)
+        await inner(run.with_arguments(arguments(row), after), others.take, most)
+        return None if len(others.rows) >= most else [*map(row.__add__, others.rows or unmatched)]
 
     async def stream(row: Row, run: Run, consume: Consumer, wanted: int) -> int:
         """Join one row.  The inner plan can then stop as soon as the consumer has enough."""
@@ -127,32 +180,27 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Producer:
         def take(others: Sequence[Row]) -> Awaitable[int]:
             nonlocal is_matched
             is_matched = True
-            return consume([row + other for other in others])
+            return consume([*map(row.__add__, others)])
 
         wanted = await inner(run.with_arguments(arguments(row), after), take, wanted)
         return await take(unmatched) if unmatched and not is_matched else wanted
 
-    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
-        async def take(rows: Sequence[Row]) -> int:
-            nonlocal wanted
-            width = 1 if join.has_effects or join.inner.estimate.rows > 2 * wanted else RUNS_MAX
-            for at in range(0, len(rows), width):
-                part = rows[at : at + width]
-                if run.meter.spend(int(len(part) * RUN_COST)):
-                    await run.pause()
-                found = [None] if len(part) == 1 else await for_each(part, run, partial(matches, max(wanted, MATCHES_MIN)))
-                joined: list[Row] = []
-                for row, own in zip(part, found):
-                    joined += own or ()
-                    if own is None:
-                        wanted, joined = await give(joined, run, consume, wanted), []
-                        wanted = await stream(row, run, consume, wanted) if wanted > 0 else wanted
-                wanted = await give(joined, run, consume, wanted)
-                if wanted <= 0:
-                    break
-            return wanted
-
-        return source(run, take, wanted)
+    async def produce(rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
+        width = 1 if join.has_effects or join.inner.estimate.rows > 2 * wanted else RUNS_MAX
+        for at in range(0, len(rows), width):
+            part = rows[at : at + width]
+            if run.meter.spend(int(len(part) * RUN_COST)):
+                await run.pause()
+            found = [None] if len(part) == 1 else await for_each(part, run, partial(matches, max(wanted, MATCHES_MIN)))
+            joined: list[Row] = []
+            for row, own in zip(part, found):
+                joined += own or ()
+                if own is None:
+                    wanted, joined = await give(joined, run, consume, wanted), []
+                    wanted = await stream(row, run, consume, wanted) if wanted > 0 else wanted
+            if (wanted := await give(joined, run, consume, wanted)) <= 0:
+                break
+        return wanted
 
     return produce
 

@@ -1,36 +1,42 @@
 """Calls nextval() for a batch of rows, because a sequence needs a transaction for each request that its cache cannot serve."""
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Sequence
+from operator import add
 from typing import Any
 
 import pyarrow as pa
 
-from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.run import Consumer, Producer, Run
-from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.execute.operators.pipeline import Flow, Pipeline
+from dsdb.sql.execute.operators.run import Consumer, Run
+from dsdb.sql.execute.operators.steps import Step
+from dsdb.sql.ir.evaluate import compile_row
 from dsdb.sql.ir.scalars import ColumnRef, column_of
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, NextValues, Operator, Project
 from dsdb.sql.session.commands.sequences import next_values
 from dsdb.sql.table.table_rows import Row
 
 
-def compile_next_values(numbered: NextValues, compile_: Compiler) -> Producer:
-    """Compile calls of nextval().  Only rows that the consumer wants get values."""
-    source, sequences = compile_(numbered.source), [compile_scalar(node, {}) for node in numbered.sequences]
+def numbering(numbered: NextValues) -> Step:
+    """Compile the step that adds the values of nextval() to rows."""
+    sequences = compile_row(numbered.sequences, {})
 
-    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
-        async def take(rows: Sequence[Row]) -> int:
-            nonlocal wanted
-            calls: list[Any] = [sequence((), run.values) for sequence in sequences]
-            while rows and wanted > 0:
-                part, rows = rows[:wanted], rows[wanted:]
-                values = zip(*await next_values(run.execution, calls, len(part)))
-                wanted = await consume([row + more for row, more in zip(part, values)])
-            return wanted
+    async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        calls: list[Any] = list(sequences((), run.values))
+        return [*map(add, rows, zip(*await next_values(run.execution, calls, len(rows))))]
 
-        return source(run, take, wanted)
+    return step
 
-    return produce
+
+def write_next_values(numbered: NextValues, pipeline: Pipeline, flow: Flow) -> None:
+    """Write calls of nextval().  Only rows that the consumer wants get values."""
+    step = numbering(numbered)
+
+    async def produce(rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
+        while rows and wanted > 0:
+            rows, wanted = rows[wanted:], await consume(await step(rows[:wanted], run))
+        return wanted
+
+    pipeline.expand(numbered, produce, numbered.columns, flow)
 
 
 def without_nextval(plan: Operator) -> Operator:
@@ -46,7 +52,7 @@ async def with_nextval(plan: Operator, found: pa.Table, run: Run) -> pa.Table:
         return found
     assert isinstance(plan, Project), plan
     assert isinstance(plan.source, NextValues), plan
-    calls: list[Any] = [compile_scalar(node, {})((), run.values) for node in plan.source.sequences]
+    calls: list[Any] = list(compile_row(plan.source.sequences, {})((), run.values))
     added = [pa.array(values, pa.int64()) for values in await next_values(run.execution, calls, found.num_rows)]
     columns = dict(zip(plan.source.columns, [*found.columns, *added]))
     return pa.table([columns[value.name] for value in plan.values if isinstance(value, ColumnRef)], names=list(plan.columns))

@@ -12,7 +12,6 @@ Invariants:
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 import msgspec
 import pyarrow as pa
@@ -21,17 +20,17 @@ from dsdb.sql.errors import ObjectNotInStateError
 from dsdb.sql.execute.operators.candidates import Candidates, CompiledCandidates
 from dsdb.sql.execute.operators.engine_runs import gathered
 from dsdb.sql.execute.operators.expressions import has_effects
+from dsdb.sql.execute.operators.next_values import numbering
 from dsdb.sql.execute.operators.pipeline import Compiler
+from dsdb.sql.execute.operators.row_loops import Keep
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Meter, Run, collect
-from dsdb.sql.execute.operators.steps import Step, compile_counts, filtering, projecting
-from dsdb.sql.ir.evaluate import compile_scalar
+from dsdb.sql.execute.operators.steps import Step, compile_counts, compile_step, project_step
 from dsdb.sql.ir.properties import is_effect, is_volatile
 from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Filter, Limit, NextValues, Operator, Project, SkipLocked, Snapshot, subplans_in
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import rows_of_batch
-from dsdb.sql.session.commands.sequences import next_values
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 
@@ -84,24 +83,10 @@ class CutPlan:
 
 
 def _step(operator: Project | Filter | NextValues, compile_: Compiler) -> Step:
-    columns = operator.source.columns
-    if isinstance(operator, Filter):
-        return filtering(operator.conditions, columns, compile_)
     if isinstance(operator, NextValues):
-        sequences = [compile_scalar(node, {}) for node in operator.sequences]
-
-        async def compute(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-            calls: list[Any] = [sequence((), run.values) for sequence in sequences]
-            return list(zip(*await next_values(run.execution, calls, len(rows))))
-    else:
-        compute = projecting(operator.values, columns, compile_)  # type: ignore[assignment]  # both are steps
-        if not operator.keeps_source:
-            return compute
-
-    async def extend(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-        return [row + more for row, more in zip(rows, await compute(rows, run))]
-
-    return extend
+        return numbering(operator)
+    step = Keep(operator.conditions) if isinstance(operator, Filter) else project_step(operator)
+    return compile_step(step, operator.source.columns, compile_)
 
 
 class RowsOnDemand:

@@ -1,13 +1,14 @@
 """Compiles a chain of operators into one Python function.  Each operator writes its loop around the code of its consumer.
 
-    Limit ◀─ Project ◀─ Scan of spans           left, skipped = …                                    Limit
-                                                while spans and wanted > 0:                          Scan
-                                                    stored, spans = await read(spans, count, run)
+    Limit ◀─ Project ◀─ Scan of spans           left = …                                             Limit
+                                                while progress.spans and wanted > 0:                 Scan
+                                                    stored = await scan.next(progress, wanted, run)
                                                     rows = loop(stored, run.values)                  decode, conditions and Project
-                                                    found += rows[skipped : skipped + left]          Limit, and the result
+                                                    found += rows[:left]                             Limit, and the result
 
 The function works on batches, because reads come in batches.  The steps of single rows gather in a `Batch`, and become one loop
-(`row_loops`) when an operator needs the rows.  An operator that holds rows, such as a sort, is a `Producer` of its own and ends a pipeline.
+(`row_loops`) when an operator needs the rows.  An operator with much logic, such as a join, is an ordinary `Producer`, to which
+the consumer's code is a callback.
 
 Invariants:
 - An operator writes the code of its consumer exactly once, so the source grows only with the number of operators.
@@ -15,12 +16,12 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.execute.operators.row_loops import RowStep, write_steps
-from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Producer, Run, with_counted
-from dsdb.sql.plan.operators import Operator
+from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, READ_ROWS, Consumer, Producer, Run, parts_of, with_counted
+from dsdb.sql.plan.operators import Operator, Unary
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS
 from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.table.table_rows import Row
@@ -31,6 +32,8 @@ OPERATORS_MAX = 8
 
 RowsOf: TypeAlias = Callable[[Run, int], Coroutine[Any, Any, list[Row]]]
 """Returns the rows of an operator: all, or at least as many as are wanted.  Raises OutOfMemoryError."""
+Expansion: TypeAlias = Callable[[Sequence[Row], Run, Consumer, int], Awaitable[int]]
+"""A `Producer` of the rows that an operator makes of a batch."""
 
 
 class Batch(NamedTuple):
@@ -50,11 +53,13 @@ class Flow(NamedTuple):
 
     take: writes its code for a batch, which may be empty.  wanted: the variable that this code sets to the rows that it still wants.
     skipped: a variable with the rows that it will drop unseen.  A source may drop them itself, and subtracts them from both variables.
+    is_blind: it only counts the rows, so their values may be NULL.
     """
 
     take: Callable[[Batch], None]
     wanted: str
     skipped: str | None = None
+    is_blind: bool = False
 
 
 Write: TypeAlias = Callable[["Pipeline", Flow], None]
@@ -90,19 +95,8 @@ class Compiler:
 
     def rows(self, operator: Operator) -> RowsOf:
         """Compile an operator for a caller that needs no row before it has all.  This costs less than a consumer."""
-        pipeline = Pipeline(self, Source("collect", "run, most", is_async=True))
-        bind, found = pipeline.source.bind, pipeline.state("[]", "found")
-        pipeline.line("wanted = most")
-
-        def take(batch: Batch) -> None:
-            rows = pipeline.rows(batch)
-            is_few = f"len({found}) + len({rows}) <= {UNCOUNTED_ROWS} and not {bind(is_statement_heavy, 'is_heavy')}()"
-            pipeline.line(f"if {is_few}: {found} += {rows}")
-            pipeline.line(f"else: {found} = {bind(with_counted, 'with_counted')}({found}, {rows})")
-            pipeline.line(f"wanted = most - len({found})")
-
-        pipeline.write(operator, Flow(take, "wanted"))
-        pipeline.line(f"return {found}")
+        pipeline = Pipeline(self, Source("collect", "run, wanted", is_async=True))
+        pipeline.line(f"return {pipeline.collect(lambda pipeline, flow: pipeline.write(operator, flow), most='wanted')}")
         collect: RowsOf = pipeline.source.function()
         return collect
 
@@ -132,27 +126,50 @@ class Pipeline:
         else:
             write(operator, self, flow)
 
-    def push(self, produce: Producer, columns: Sequence[str], flow: Flow) -> None:
-        """Write the call of a producer, with the consumer's code as its callback."""
+    def push(self, produce: Callable[..., Awaitable[int]], columns: Sequence[str], flow: Flow, *terms: str) -> None:
+        """Write the call of a producer, with the consumer's code as its callback.  terms: its arguments before the run."""
         take, rows = self.source.local("take"), self.source.local("rows")
         with self.block(f"async def {take}({rows})"):
             self.line(f"nonlocal {', '.join(self._state)}")
             flow.take(Batch(rows, columns))
             self.line(f"return {flow.wanted}")
-        self.line(f"await {self.bind(produce, 'produce')}(run, {take}, {flow.wanted})")
+        self.line(f"await {self.bind(produce, 'produce')}({', '.join([*terms, 'run', take, flow.wanted])})")
+
+    def expand(self, operator: Unary, produce: Expansion, columns: Sequence[str], flow: Flow) -> None:
+        """Write an operator that gives some rows for each batch of its source."""
+
+        def take(batch: Batch) -> None:
+            with self.block(f"if {(rows := self.rows(batch))}"):
+                self.push(produce, columns, flow, rows)
+
+        self.write(operator.source, Flow(take, flow.wanted))
+
+    def collect(self, write: Write, what: str = READ_ROWS, *, most: str | None = None, is_blind: bool = False) -> str:
+        """Write the code that gathers some rows, and return their variable.  what: as in `Collected`.  most: that many suffice."""
+        found, wanted = self.state("[]", "found"), self.state(most or str(ALL), "wanted")
+
+        def take(batch: Batch) -> None:
+            rows = self.rows(batch)
+            is_few = f"len({found}) + len({rows}) <= {UNCOUNTED_ROWS} and not {self.bind(is_statement_heavy, 'is_heavy')}()"
+            self.line(f"if {is_few}: {found} += {rows}")
+            self.line(f"else: {found} = {self.bind(with_counted, 'with_counted')}({found}, {rows}, {self.bind(what, 'what')})")
+            if most is not None:
+                self.line(f"{wanted} = {most} - len({found})")
+
+        write(self, Flow(take, wanted, is_blind=is_blind))
+        return found
 
     def rows(self, batch: Batch) -> str:
         """Write the remaining steps of a batch, and return the variable with its rows."""
-        return write_steps(self.source, batch.items, batch.columns, batch.steps, "run")
+        return write_steps(self.source, batch.items, batch.columns, batch.steps)
 
     def give(self, batch: Batch, flow: Flow, *, is_short: bool) -> None:
-        """Write the code that passes a list to a consumer, in parts that grow from as many as it wants unless it is known to be short."""
+        """Write the code that passes a list to a consumer, in batches as `run.give` does unless it is known to be short."""
         if is_short:
             flow.take(batch)
             return
-        at, size = self.source.assign("0", "at"), self.source.assign(f"min({flow.wanted}, {BATCH_ROWS_MAX})", "size")
-        with self.block(f"while {at} < len({batch.items}) and {flow.wanted} > 0"):
-            self.line(f"if {at} and run.meter.spend({size} // 4): await run.pause()")
-            part = self.source.assign(f"{batch.items}[{at} : {at} + {size}]", "part")
-            self.line(f"{at}, {size} = {at} + {size}, min(4 * {size}, {BATCH_ROWS_MAX})")
+        part, items, parts = self.source.local("part"), batch.items, f"{self.bind(parts_of, 'parts_of')}({batch.items}, {flow.wanted})"
+        with self.block(f"for {part} in ({items},) if {flow.wanted} >= len({items}) <= {BATCH_ROWS_MAX} else {parts}"):
+            self.line(f"if {flow.wanted} <= 0 or not {part}: break")
+            self.line(f"if {part} is not {items} and run.meter.spend(len({part}) // 4): await run.pause()")
             flow.take(batch._replace(items=part))

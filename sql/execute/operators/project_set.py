@@ -6,12 +6,12 @@ Invariants:
 """
 
 import itertools
-from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from dsdb.sql.execute.operators.expressions import await_routine, has_effects
-from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
+from dsdb.sql.execute.operators.pipeline import Compiler, Flow, Pipeline
+from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Run
 from dsdb.sql.execute.operators.steps import projecting
 from dsdb.sql.functions.sets import ORDINALITY
 from dsdb.sql.ir.relational import own_nodes
@@ -25,9 +25,9 @@ CHARS_PER_VALUE = 20
 """A text that is taken apart counts as one value for this many characters."""
 
 
-def compile_project_set(project: ProjectSet, compile_: Compiler) -> Producer:
-    """Compile set-returning functions."""
-    return _CompiledProjectSet(project, compile_).produce
+def write_project_set(project: ProjectSet, pipeline: Pipeline, flow: Flow) -> None:
+    """Write set-returning functions."""
+    pipeline.expand(project, _CompiledProjectSet(project, pipeline.compile).produce, project.columns, flow)
 
 
 class _CompiledProjectSet:
@@ -35,7 +35,7 @@ class _CompiledProjectSet:
         calls = [call for call in project.calls if isinstance(call, Call)]
         assert len(calls) == len(project.calls), "as planned"
         arguments = [argument for call in calls for argument in call.operands]
-        self._source, self._arguments = compile_(project.source), projecting(arguments, project.source.columns, compile_)
+        self._arguments = projecting(arguments, project.source.columns, compile_)
         self._is_lazy = has_effects(project.calls)
         self._parameters = [node.number - 1 for node in own_nodes(*arguments) if isinstance(node, Parameter)]
         ends = list(itertools.accumulate([len(call.operands) for call in calls]))
@@ -46,27 +46,22 @@ class _CompiledProjectSet:
         self._number_at = next((at for at, call in enumerate(calls) if call.name == ORDINALITY), None)
         self._unmatched: list[Row] = [(None,) * len(project.calls)] if project.is_outer else []
 
-    def produce(self, run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
-        """Run the operator."""
+    async def produce(self, rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
+        """Give the rows for a batch of the source."""
         run.meter.expect(max([_size(run.values[at]) for at in self._parameters], default=0))
-
-        async def take(rows: Sequence[Row]) -> int:
-            nonlocal wanted
-            for part in [(row,) for row in rows] if self._is_lazy else (rows,):
-                given = await self._arguments(part, run)
-                # With a user's function, a part is one row.
-                awaited = {at: await _rows(call, given[0][self._places[at]], run) for at, call in self._routines}
-                made = (row + values for row, arguments in zip(part, given) for values in self._values(arguments, awaited, run, wanted))
-                is_long = any(type(value) is str and len(value) > BYTES_MAX for arguments in given for value in arguments)
-                while wanted > 0 and (batch := await _listed(itertools.islice(made, min(wanted, BATCH_ROWS_MAX)), is_long)):
-                    if run.meter.spend(len(batch)):
-                        await run.pause()
-                    wanted = await consume(batch)
-                if wanted <= 0:
-                    break
-            return wanted
-
-        return self._source(run, take, wanted)
+        for part in [(row,) for row in rows] if self._is_lazy else (rows,):
+            given = await self._arguments(part, run)
+            # With a user's function, a part is one row.
+            awaited = {at: await _rows(call, given[0][self._places[at]], run) for at, call in self._routines}
+            made = (row + values for row, arguments in zip(part, given) for values in self._values(arguments, awaited, run, wanted))
+            is_long = any(type(value) is str and len(value) > BYTES_MAX for arguments in given for value in arguments)
+            while wanted > 0 and (batch := await _listed(itertools.islice(made, min(wanted, BATCH_ROWS_MAX)), is_long)):
+                if run.meter.spend(len(batch)):
+                    await run.pause()
+                wanted = await consume(batch)
+            if wanted <= 0:
+                break
+        return wanted
 
     def _values(self, arguments: Row, awaited: Mapping[int, Sequence[Any]], run: Run, wanted: int) -> Iterator[Row]:
         """Yield the values of all calls for one row, in lockstep.  arguments: of all calls; awaited: the values of users' functions."""

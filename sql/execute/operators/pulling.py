@@ -1,4 +1,4 @@
-"""Lets an operator pull the rows of several sources, although sources push their rows.
+"""Lets an operator pull the rows of a source, although sources push their rows.
 
 A source runs as a coroutine that stops whenever it has a batch.  Whatever else it awaits passes through the task that pulls.
 
@@ -7,13 +7,12 @@ Invariants:
 """
 
 from collections.abc import Sequence
-from contextlib import AsyncExitStack
 from types import TracebackType
 from typing import Any
 
 import msgspec
 
-from dsdb.sql.execute.operators.batching import BATCHED, RUNS_MAX, in_lockstep, suspend
+from dsdb.sql.execute.operators.batching import suspend
 from dsdb.sql.execute.operators.run import Producer, Run
 from dsdb.sql.table.table_rows import Row
 
@@ -61,21 +60,3 @@ class PulledRows:
             self._steps.close()
         while error is None and await self.next(0):
             pass
-
-
-async def pull_together(
-    sources: Sequence[Producer], stack: AsyncExitStack, run: Run, wanted: int, *, share_requests: bool
-) -> dict[PulledRows, Sequence[Row]]:
-    """Open several sources, and return each with the rows that it has given so far.
-
-    share_requests: get their first batches in lockstep.  The sources must then have no effects and no inner plans.
-    """
-    own = run.fork() if share_requests else run
-    pulled, firsts = [await stack.enter_async_context(PulledRows(each, own)) for each in sources], list[Sequence[Row]]()
-    if not share_requests:
-        return dict.fromkeys(pulled, ())
-    own.reader = BATCHED
-    for at in range(0, len(pulled), RUNS_MAX):
-        firsts += await in_lockstep([each.next(wanted) for each in pulled[at : at + RUNS_MAX]], run)
-    own.reader = run.reader
-    return dict(zip(pulled, firsts))

@@ -1,12 +1,12 @@
 """Compiles the steps that a row takes without waiting into one loop over a batch.
 
-    Decode ▸ Keep ▸ Compute         def loop(items, parameters):
+    Convert ▸ Keep ▸ Convert        def loop(items, parameters):
                                         made = []
                                         for item in items:
-                                            row1 = decode_0(item)
+                                            row1 = convert_0(item)
                                             v2 = None if row1[at_1] is None else row1[at_1] > constant_2
                                             if v2 is not True: continue
-                                            made.append(pick_3(row1))
+                                            made.append(convert_3(row1))
                                         return made
 
 Invariants:
@@ -21,10 +21,10 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from dsdb.sql.execute.operators.long_values import Work, counted_rows, evaluate_long, long_values_test
+from dsdb.sql.execute.operators.long_values import LongValuesTest, Work, counted_rows, evaluate_long, long_values_test
 from dsdb.sql.ir.evaluate import OPERANDS_MAX, ScalarWriter
 from dsdb.sql.ir.relational import own_nodes
-from dsdb.sql.ir.scalars import And, Call, ColumnRef, Scalar, coalesce_of, connected, constant
+from dsdb.sql.ir.scalars import And, Call, ColumnRef, Scalar, coalesce_of, column_of, connected, constant
 from dsdb.sql.plan.operators import Arguments
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.table.table_rows import Row, picker
@@ -35,10 +35,10 @@ NODES_ON_LOOP_MAX = 50_000
 """Rows of a batch times operations in its scalars that the event loop evaluates itself, in up to 25 ms."""
 
 
-class Decode(msgspec.Struct, frozen=True):
-    """Makes a row of a stored value.  It is the first step."""
+class Convert(msgspec.Struct, frozen=True):
+    """Replaces a row or a stored value by a row with some columns.  The function decodes or picks values, and computes none."""
 
-    decode: Callable[[bytes], Row]
+    function: Callable[[Any], Row]
     columns: Sequence[str]
 
 
@@ -67,12 +67,19 @@ class Match(msgspec.Struct, frozen=True):
     unmatched: Row | None
 
 
-RowStep: TypeAlias = Decode | Keep | Compute | Match
+RowStep: TypeAlias = Convert | Keep | Compute | Match
 
 
 def positions_of(columns: Sequence[str]) -> dict[str, int]:
     """Return the position of each column in a row."""
     return dict(zip(columns, range(len(columns))))
+
+
+def simplified(step: RowStep, columns: Sequence[str]) -> RowStep:
+    """Return a `Convert` in place of a step that only picks some columns."""
+    if not isinstance(step, Compute) or step.keeps_row or None in (names := list(map(column_of, step.scalars))):
+        return step
+    return Convert(picker(list(map(positions_of(columns).__getitem__, filter(None, names)))), step.columns)
 
 
 def is_quick(scalars: Sequence[Scalar], columns: Sequence[str]) -> bool:
@@ -81,59 +88,33 @@ def is_quick(scalars: Sequence[Scalar], columns: Sequence[str]) -> bool:
     return not computed or (all(map(is_immediate, computed)) and long_values_test(computed, positions_of(columns)) is None)
 
 
-def write_steps(source: Source, items: str, columns: Sequence[str], steps: Sequence[RowStep], run: str) -> str:
+def write_steps(source: Source, items: str, columns: Sequence[str], steps: Sequence[RowStep], is_long: LongValuesTest | None = None) -> str:
     """Write the code that takes a list of items through some steps.  Return the variable with the rows.
 
-    columns: of the items, if they are rows.
+    columns: of the items, if they are rows.  is_long: the test of steps that are not quick.
     """
-    if (mapped := _mapped(source, items, columns, steps)) is not None:
-        return source.assign(f"[*{mapped}]", "rows") if steps else items
-    work, nodes = compile_loop(columns, steps), _evaluated(steps)
-    call = f"{source.bind(work, 'loop')}({items}, {run}.values)"
-    is_long = f"{run}.meter.is_heavy or len({items}) > {source.bind(NODES_ON_LOOP_MAX // max(len(nodes), 1), 'most')}"
-    computed = [step for step in _flat(steps) if isinstance(step, Compute)]
-    long_work = partial(counted_rows, work) if Call in map(type, _evaluated(computed)) else work
-    scalars = (
-        [scalar for step in _flat(steps) for scalar in step.scalars] if len(steps) == 1 and isinstance(steps[0], Keep | Compute) else []
-    )
-    if scalars and (test := long_values_test(scalars, positions_of(columns))) is not None:
-        is_long += f" or {source.bind(test, 'is_long')}({items}, {run}.values)"
-    in_thread = f"await {source.bind(evaluate_long, 'in_thread')}({source.bind(long_work, 'loop')}, {items}, {run})"
-    return source.assign(f"{in_thread} if {is_long} else {call}" if nodes else call, "rows")
+    if len(functions := [step.function for step in steps if isinstance(step, Convert)]) == len(steps):
+        for function in functions:
+            items = f"map({source.bind(function, 'convert')}, {items})"
+        return source.assign(f"[*{items}]", "rows") if steps else items
+    work, nodes = _compile_loop(columns, steps), _evaluated(steps, Keep | Compute)
+    call = f"{source.bind(work, 'loop')}({items}, run.values)"
+    if not nodes:
+        return source.assign(call, "rows")
+    test = f"run.meter.is_heavy or len({items}) > {source.bind(NODES_ON_LOOP_MAX // len(nodes), 'most')}"
+    test += "" if is_long is None else f" or {source.bind(is_long, 'is_long')}({items}, run.values)"
+    long_work = source.bind(partial(counted_rows, work) if Call in map(type, _evaluated(steps, Compute)) else work, "loop")
+    return source.assign(f"await {source.bind(evaluate_long, 'in_thread')}({long_work}, {items}, run) if {test} else {call}", "rows")
 
 
-def _mapped(source: Source, items: str, columns: Sequence[str], steps: Sequence[RowStep]) -> str | None:
-    """Return the expression of an iterator over the rows, if the steps only decode and pick columns."""
-    functions: list[Callable[[Any], Row]] = []
-    for step in steps:
-        if isinstance(step, Decode):
-            functions.append(step.decode)
-        elif isinstance(step, Compute) and not step.keeps_row and (pick := _picker(step.scalars, columns)) is not None:
-            functions.append(pick)
-        else:
-            return None
-        columns = step.columns
-    for function in functions:
-        items = f"map({source.bind(function, 'step')}, {items})"
-    return items
-
-
-def _picker(scalars: Sequence[Scalar], columns: Sequence[str]) -> Callable[[Row], Row] | None:
-    names = [node.name for node in scalars if isinstance(node, ColumnRef)]
-    return picker(list(map(positions_of(columns).__getitem__, names))) if len(names) == len(scalars) else None
-
-
-def _flat(steps: Sequence[RowStep]) -> list[Keep | Compute]:
-    return [each for step in steps for each in (step.inner if isinstance(step, Match) else [step]) if isinstance(each, Keep | Compute)]
-
-
-def _evaluated(steps: Sequence[RowStep]) -> list[Scalar]:
-    """Return the nodes that cost time for each row.  Leaves do not: a long IN is one look-up in a set."""
-    scalars = [scalar for step in _flat(steps) for scalar in step.scalars]
+def _evaluated(steps: Sequence[RowStep], kinds: Any) -> list[Scalar]:
+    """Return the nodes of some kinds of steps that cost time for each row.  Leaves do not: a long IN is one look-up in a set."""
+    flat: list[Any] = [each for step in steps for each in (step.inner if isinstance(step, Match) else [step])]
+    scalars = [scalar for step in flat if isinstance(step, kinds) for scalar in step.scalars]
     return [node for node in own_nodes(*scalars) if node.operands or isinstance(node, Call)]
 
 
-def compile_loop(columns: Sequence[str], steps: Sequence[RowStep]) -> Work:
+def _compile_loop(columns: Sequence[str], steps: Sequence[RowStep]) -> Work:
     """Compile the function that takes a batch through some steps."""
     source = Source("loop", "items, parameters")
     source.line("made = []")
@@ -148,21 +129,19 @@ class _RowWriter:
     """Writes the steps of one item.  The present row is the concatenation of the tuples in `ScalarWriter.rows`."""
 
     def __init__(self, source: Source, item: str, columns: Sequence[str], arguments: Mapping[int, str] | None = None) -> None:
-        self._source, self._item, self.columns = source, item, columns
+        self._source, self.columns = source, columns
         self._scalars = ScalarWriter(source, [(item, positions_of(columns))])
         self._scalars.arguments.update(arguments or {})
 
     def through(self, steps: Sequence[RowStep]) -> str:
         """Write some steps, and return the expression of the resulting row."""
         for step in steps:
-            if isinstance(step, Decode):
-                self._set(f"{self._source.bind(step.decode, 'decode')}({self._item})", step.columns)
+            if isinstance(step, Convert):
+                self._set(f"{self._source.bind(step.function, 'convert')}({self._row()})", step.columns)
             elif isinstance(step, Keep):
                 write_conditions(self._scalars, step.scalars)
             elif isinstance(step, Compute):
-                pick = _picker(step.scalars, self.columns)
-                row = self._scalars.row(step.scalars) if pick is None else f"{self._source.bind(pick, 'pick')}({self._row()})"
-                self._set(row, step.columns, keeps_row=step.keeps_row)
+                self._set(self._scalars.row(step.scalars), step.columns, keeps_row=step.keeps_row)
             else:
                 self._match(step)
         return self._row()
@@ -175,8 +154,8 @@ class _RowWriter:
         self._scalars.rows, self.columns = ([*self._scalars.rows, part], (*self.columns, *columns)) if keeps_row else ([part], columns)
 
     def _match(self, step: Match) -> None:
-        source, stored = self._source, self._source.assign(f"{self._item}[1]", "stored")
-        self._set(f"{self._item}[0]", self.columns)
+        source, stored = self._source, self._source.assign(f"{self._row()}[1]", "stored")
+        self._set(f"{self._row()}[0]", self.columns)
         inner = _RowWriter(source, stored, (), argument_terms(self._scalars, step.arguments))
         if step.unmatched is None:
             source.line(f"if {stored} is None: continue")
@@ -188,12 +167,12 @@ class _RowWriter:
         self._set(row, inner.columns, keeps_row=True)
 
 
-def write_conditions(writer: ScalarWriter, conditions: Sequence[Scalar]) -> None:
-    """Write the code that continues the enclosing loop unless some conditions hold."""
+def write_conditions(writer: ScalarWriter, conditions: Sequence[Scalar], otherwise: str = "continue") -> None:
+    """Write the code that runs a statement unless some conditions hold."""
     if len(conditions) > OPERANDS_MAX:
         conditions = [connected(And, [coalesce_of([each, constant(False, BOOL)], BOOL) for each in conditions])]
     for condition in conditions:
-        writer.source.line(f"if {writer.value(condition)} is not True: continue")
+        writer.source.line(f"if {writer.value(condition)} is not True: {otherwise}")
 
 
 def argument_terms(writer: ScalarWriter, arguments: Arguments) -> dict[int, str]:

@@ -12,7 +12,7 @@ Invariants:
 """
 
 import sys
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
 import msgspec
@@ -28,7 +28,7 @@ from dsdb.storage.datum import Datum
 ALL = sys.maxsize
 """The number of rows that a consumer without a limit wants."""
 BATCH_ROWS_MAX = 256
-_READ_ROWS = "the rows that the statement reads need"
+READ_ROWS = "the rows that the statement reads need"
 
 
 class OverBudgetError(Exception):
@@ -115,7 +115,7 @@ class Collected(msgspec.Struct, eq=False):
     """The rows that a consumer has got.  Many are counted in the statement's memory."""
 
     wanted: int
-    what: str = _READ_ROWS
+    what: str = READ_ROWS
     """Begins the message of the error."""
     rows: list[Row] = []
 
@@ -128,7 +128,7 @@ class Collected(msgspec.Struct, eq=False):
         return self.wanted - len(self.rows)
 
 
-def with_counted(found: list[Row], rows: Sequence[Row], what: str = _READ_ROWS) -> list[Row]:
+def with_counted(found: list[Row], rows: Sequence[Row], what: str = READ_ROWS) -> list[Row]:
     """Add rows to a list, which from now on counts in the statement's memory.  Raises OutOfMemoryError."""
     held = found if isinstance(found, HeldRows) else HeldRows[Row](what, found)
     held.take(rows)
@@ -142,12 +142,22 @@ async def collect(produce: Producer, run: Run, wanted: int = ALL) -> list[Row]:
     return found.rows
 
 
-async def give(rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
-    """Pass rows to a consumer, in batches that grow from as many as it wants.  Return its last answer."""
-    at, size = 0, min(wanted, BATCH_ROWS_MAX)
-    while at < len(rows) and wanted > 0:
-        if at and run.meter.spend(size // 4):
-            await run.pause()
-        wanted = await consume(rows[at : at + size])
+def parts_of(rows: Sequence[Row], wanted: int) -> Iterator[Sequence[Row]]:
+    """Yield rows in batches that grow from as many as are wanted."""
+    at, size = 0, max(min(wanted, BATCH_ROWS_MAX), 1)
+    while at < len(rows):
+        yield rows[at : at + size]
         at, size = at + size, min(4 * size, BATCH_ROWS_MAX)
+
+
+async def give(rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
+    """Pass rows to a consumer in batches, and return its last answer."""
+    if len(rows) <= min(wanted, BATCH_ROWS_MAX):
+        return await consume(rows) if rows else wanted
+    for part in parts_of(rows, wanted):
+        if wanted <= 0:
+            break
+        if run.meter.spend(len(part) // 4):
+            await run.pause()
+        wanted = await consume(part)
     return wanted

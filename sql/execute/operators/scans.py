@@ -13,22 +13,23 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
-from functools import partial
-from itertools import compress
-from operator import itemgetter
+from functools import cached_property, partial
+from itertools import chain, compress, repeat
+from operator import add, itemgetter
 from typing import Any, TypeAlias
 
-from dsdb.sql.execute.operators.batching import BATCHED
+import msgspec
+
+from dsdb.sql.execute.operators.batching import Lockstep
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
 from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, present
 from dsdb.sql.execute.operators.nearest import compile_nearest
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.read_ahead import write_read_ahead
-from dsdb.sql.execute.operators.row_loops import Decode, write_conditions
+from dsdb.sql.execute.operators.row_loops import Convert, Keep, write_conditions
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run
-from dsdb.sql.execute.operators.steps import filtered, filtering
+from dsdb.sql.execute.operators.steps import filtering, through
 from dsdb.sql.ir.evaluate import ScalarWriter
-from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.tree.scans import LOOKUP_COST, SKIP_COST
@@ -37,7 +38,7 @@ from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.table.inverted.operator_class import EVERYTHING
 from dsdb.sql.table.table_rows import Row, picker, rows_of
-from dsdb.storage.datum import Datum
+from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.python_source import Source
 
@@ -50,12 +51,31 @@ BATCHED_ROWS_MAX = 64
 SPAN_ROWS_MIN = 16
 """Least share of a batch for each of several spans."""
 SPANS_AT_ONCE = 64
+READ_ROWS_MAX = 4 * BATCH_ROWS_MAX
+SKIPPED_ROWS_MIN = 200
+"""For an OFFSET of so many rows, a request of its own reads only their keys."""
+_KEY_BYTES = {Kind.INT: 9, Kind.TIMESTAMP: 9, Kind.DATE: 5, Kind.UUID: 17}
+"""Size of a value in a key, with the byte that tells it from NULL."""
 BYTES_OF_ROW = 256
 """This many bytes of values cost as much as a row."""
 
-_ReadNext: TypeAlias = Callable[[list[Any], int, Run], Awaitable[tuple[list[bytes], list[Any]]]]
-KeyFinder: TypeAlias = Callable[[Sequence[Datum]], list[bytes]]
-_value_of = itemgetter(1)
+Pairs: TypeAlias = Sequence[tuple[bytes, bytes]]
+"""Keys with their values."""
+_value_of, _span_scan = itemgetter(1), partial(tuple.__new__, SpanScan)
+
+
+class _Progress(msgspec.Struct, eq=False):
+    """One run of a scan.  spans: those that are left.  first_wanted: the rows that its consumer wanted at first."""
+
+    spans: Sequence[Any]
+    first_wanted: int
+    count: int = 0
+    """The rows that its last request has asked for."""
+    last: int = 0
+    """The rows that it has got."""
+    total: int = 0
+    skipped: int = 0
+    """The rows that it has read so far: with their values, and without."""
 
 
 def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[[int], None] | None = None) -> None:
@@ -63,16 +83,17 @@ def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[
     if scan.nearest is not None:
         pipeline.push(compile_nearest(scan, scan.nearest, pipeline.compile), scan.columns, flow)
         return
-    reader, source = ScanReader(scan, count_read), pipeline.source
+    is_blind = flow.is_blind and not (scan.conditions or scan.entry_conditions or scan.search or scan.access.is_point)
+    reader, source = ScanReader(scan, count_read, is_blind=is_blind), pipeline.source
     if scan.lock is not None and scan.search is None and scan.access.is_point:
         rows = source.assign(f"await {source.bind(_LockingScan(scan, reader, pipeline.compile).rows, 'locked')}(run)", "rows")
         pipeline.give(Batch(rows, scan.columns), flow, is_short=scan.access.is_single)
         return
-    passing = filtered(scan.conditions, scan.columns, pipeline, flow)
+    passing = through(Keep(scan.conditions), scan.columns, pipeline, flow)
 
     def decode(batch: Batch) -> None:
         source.line(f"if sum(map(len, {batch.items})) > {BYTES_MAX}: {source.bind(note_large, 'note_large')}({batch.items}, run)")
-        passing.take(batch.then(Decode(reader.decode, scan.columns)))
+        passing.take(batch.then(Convert(reader.decode, scan.columns)))
 
     decoding = Flow(decode, flow.wanted, None if scan.entry_conditions else passing.skipped)
     if scan.search is not None:
@@ -82,54 +103,35 @@ def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[
     (_write_keys if scan.access.is_point else _write_spans)(reader, pipeline, decoding)
 
 
+def _located(reader: ScanReader, own: str, source: Source) -> str:
+    """Return the expression of a scan's keys or spans."""
+    at_once = f" if run.meter.is_heavy else {source.bind(reader.find, 'find')}(run.values)" if reader.finds_at_once else ""
+    return f"await {own}.located(run){at_once}"
+
+
 def _write_keys(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
     """Write the read of whole keys.  The consumer gets stored rows."""
-    source, access = pipeline.source, reader.scan.access
-    own, find = source.bind(reader, "scan"), source.bind(access.key_finder(), "keys")
-    keys = source.assign(
-        f"await {own}.many_keys({find}, run)" + ("" if access.has_array else f" if run.meter.is_heavy else {find}(run.values)")
-    )
-    with source.block(f"if {keys}"):
+    source, own = pipeline.source, pipeline.bind(reader, "scan")
+
+    def look_up(batch: Batch) -> None:
+        flow.take(Batch(source.assign(f"await {own}.rows_at({own}.row_keys({batch.items}, run.values), run)", "stored"), ()))
+
+    with source.block(f"if {(keys := source.assign(_located(reader, own, source), 'keys'))}"):
         stored = source.assign(f"[*filter(None, await run.reader.get({keys}))]", "stored")
         source.line(f"{own}.counter.note(run.execution, 1, len({stored}))")
-        rows = Flow(lambda batch: _write_lookup(reader, batch.items, pipeline, flow), flow.wanted)
-        pipeline.give(Batch(stored, ()), rows, is_short=access.is_single)
+        pipeline.give(Batch(stored, ()), Flow(look_up, flow.wanted) if reader.looks_up else flow, is_short=reader.scan.access.is_single)
 
 
 def _write_spans(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
     """Write the read of spans.  The consumer gets stored rows."""
-    source, wanted = pipeline.source, flow.wanted
-    own, spans, read, stored = source.bind(reader, "scan"), source.local("spans"), source.local("read"), source.local("stored")
-    find = reader.scan.access.span_finder()
-    one_span = "" if find is None else f" if run.meter.is_heavy else ({source.bind(find, 'span')}(run.values), {own}.next)"
-    source.line(f"{spans}, {read} = await {own}.all_spans(run){one_span}")
-    count, first_wanted, total = (
-        source.assign(f"{own}.first_count({wanted}, run)", "count"),
-        source.assign(wanted),
-        source.assign("0", "total"),
-    )
-    with source.block(f"while {spans} and {wanted} > 0"):
-        source.line(f"{stored}, {spans} = await {read}({spans}, {count}, run)")
-        source.line(f"{own}.counter.note(run.execution, 0 if {total} else 1, len({stored}))")
-        source.line(f"{total} += len({stored})")
-        if flow.skipped is not None:
-            dropped = source.assign(f"min({flow.skipped}, len({stored}))", "dropped")
-            source.line(f"{stored}, {flow.skipped}, {wanted} = {stored}[{dropped}:], {flow.skipped} - {dropped}, {wanted} - {dropped}")
-        _write_lookup(reader, stored, pipeline, flow)
-        source.line(f"if {spans}: {count} = {source.bind(_next_count, 'next_count')}({count}, {total}, {first_wanted}, {wanted})")
-
-
-def _write_lookup(reader: ScanReader, stored: str, pipeline: Pipeline, flow: Flow) -> None:
-    """Write the code that gives stored rows, or fetches those of some entries of an index that lacks columns."""
-    if reader.row_keys is not None:
-        stored = pipeline.source.assign(f"await {pipeline.bind(reader.looked_up, 'looked_up')}({stored}, run)", "stored")
-    flow.take(Batch(stored, ()))
-
-
-def _next_count(count: int, total: int, first_wanted: int, wanted: int) -> int:
-    """Expect the consumer to need as many rows for each further one as so far, but let the total grow by half at least."""
-    needed = wanted * total // (first_wanted - wanted) if wanted < first_wanted else ALL
-    return min(max(needed + needed // 4, total // 2, SPAN_ROWS_MIN // 2), 4 * count, 4 * BATCH_ROWS_MAX)
+    source, own, wanted, skipped = pipeline.source, pipeline.bind(reader, "scan"), flow.wanted, flow.skipped
+    progress = source.assign(f"{source.bind(_Progress, 'begin')}({_located(reader, own, source)}, {wanted})", "progress")
+    with source.block(f"while {progress}.spans and {wanted} > 0"):
+        stored = source.assign(f"await {own}.next({progress}, {wanted}, {skipped or 0}, run)", "stored")
+        if skipped is not None:
+            dropped = source.assign(f"min({skipped}, {progress}.last)", "dropped")
+            source.line(f"{skipped}, {wanted} = {skipped} - {dropped}, {wanted} - {dropped}")
+        flow.take(Batch(stored, ()))
 
 
 def note_large(stored: Sequence[bytes], run: Run) -> None:
@@ -162,62 +164,140 @@ def _counter_of(scan: Scan) -> ScanCounter:
 class ScanReader:
     """The reads of a scan, which its generated code calls."""
 
-    def __init__(self, scan: Scan, count_read: Callable[[int], None] | None = None) -> None:
-        self.scan, self._count_read = scan, count_read
-        self._entries = rows_of(scan.access.table)
+    def __init__(self, scan: Scan, count_read: Callable[[int], None] | None = None, *, is_blind: bool = False) -> None:
+        self.scan, self._count_read, access = scan, count_read, scan.access
+        self._entries = rows_of(access.table)
         """The codec of the rows or entries in the spans."""
-        self._rows = rows_of(scan.table)
-        self.decode = (self._entries if scan.is_covering else self._rows).decoder(scan.wanted)
-        self.row_keys = None if scan.index is None or scan.is_covering else self._compile_row_keys(scan.index)
-        """Returns the keys of the rows for some entries that the conditions on entries keep."""
-        self.counter = _counter_of(scan)
-        self._has_array = scan.access.has_array
+        self._rows, self.counter = rows_of(scan.table), _counter_of(scan)
+        self._is_blind, self.looks_up = is_blind, scan.index is not None and not scan.is_covering and not is_blind
+        self.decode: Callable[[bytes], Row] = {b"": (None,) * len(scan.columns)}.__getitem__
+        if not is_blind:
+            self.decode = (self._entries if scan.is_covering else self._rows).decoder(scan.wanted)
+        self._key_bytes = self._bytes_of_row_key() if self.looks_up else 0
+        has_several = not (access.is_point or access.has_one_span)
+        self._is_merged = has_several and scan.is_ordered and bool(scan.merged or self._entries.buckets)
+        self._is_reversed = has_several and scan.is_backwards and not self._is_merged
+        self.finds_at_once = not (access.has_array or access.skipped is not None or self._is_merged or self._is_reversed)
+        """Whether `find` does all that `located` does for a light run."""
 
-    def _compile_row_keys(self, index: IndexPath) -> Callable[[Sequence[bytes], Sequence[Datum]], list[bytes]]:
-        conditions, source = self.scan.entry_conditions, Source("row_keys", "entries, parameters")
+    @cached_property
+    def find(self) -> Callable[[Sequence[Datum]], Sequence[Any]]:
+        """Returns the keys or spans for some parameters."""
+        return self.scan.access.finder()
+
+    def _bytes_of_row_key(self) -> int:
+        """Return how many of the last bytes of each entry's key are the columns of its row's key; 0 if that is not certain."""
+        entries, columns, index = self._entries, self._rows.key_codec.columns, self.scan.index
+        assert index is not None, "it looks rows up"
+        if self.scan.entry_conditions or self._rows.buckets or entries.table.primary.null_suffix:
+            return 0
+        is_last = tuple(entries.key_positions[-len(columns) :]) == index.row_key and entries.key_codec.columns[-len(columns) :] == columns
+        return sum([_KEY_BYTES[each.kind] for each in columns]) if is_last and all(each.kind in _KEY_BYTES for each in columns) else 0
+
+    @cached_property
+    def row_keys(self) -> Callable[[Iterable[bytes], Sequence[Datum]], list[bytes]]:
+        """Returns the keys of the rows for the values of some entries that the conditions on entries keep."""
+        index, conditions, source = self.scan.index, self.scan.entry_conditions, Source("row_keys", "entries, parameters")
+        assert index is not None, "it looks rows up"
         decode = source.bind(self._entries.decode if conditions else self._entries.decoder(index.row_key), "decode")
         source.line("keys = []")
         with source.block(f"for entry in map({decode}, entries)"):
             write_conditions(ScalarWriter(source, [("entry", index.columns)]), conditions)
             source.line(f"keys.append({source.bind(self._rows.key_of, 'key')}({source.bind(picker(index.row_key), 'pick')}(entry)))")
         source.line("return keys")
-        function: Callable[[Sequence[bytes], Sequence[Datum]], list[bytes]] = source.function()
+        function: Callable[[Iterable[bytes], Sequence[Datum]], list[bytes]] = source.function()
         return function
 
-    async def many_keys(self, keys: KeyFinder, run: Run) -> list[bytes]:
-        """Return whole keys, of any number and size.  Up to SPANS_MAX cost nothing, because the engine would not read them faster."""
-        if self._has_array:
-            self._spend_on_list(run)
-        return await run_in_thread(keys, run.values) if run.meter.is_heavy else keys(run.values)
+    def keys_of_rows(self, entries: Pairs, run: Run) -> list[bytes]:
+        """Do what `row_keys` does for the result of `read`."""
+        if not (size := self._key_bytes):
+            return self.row_keys(map(_value_of, entries), run.values)
+        prefix = self._rows.prefix
+        return [prefix + key[-size:] for key, _ in entries]
 
-    def _spend_on_list(self, run: Run) -> None:
-        count = self.scan.access.count_prefixes(run.values)
-        if count > SPANS_MAX:
+    async def located(self, run: Run) -> Sequence[Any]:
+        """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: the engine would not read them faster."""
+        access, merged = self.scan.access, self.scan.merged
+        if access.has_array and (count := access.count_prefixes(run.values)) > SPANS_MAX:
             run.meter.spend(int(count * LOOKUP_COST))
+        own = access if access.skipped is None else access.with_skipped(await self._skipped_values(run))
+        find = partial(own.sorted_spans, merged=merged) if self._is_merged else self.find if own is access else own.spans
+        found: Sequence[Any] = await run_in_thread(find, run.values) if run.meter.is_heavy else find(run.values)
+        return found[::-1] if self._is_reversed else found
 
-    async def all_spans(self, run: Run) -> tuple[list[Any], _ReadNext]:
-        """Return the spans, and the function that reads them."""
-        scan = self.scan
-        if self._has_array:
-            self._spend_on_list(run)
-        access = scan.access if scan.access.skipped is None else scan.access.with_skipped(await self._skipped_values(run))
-        find = partial(access.sorted_spans, merged=scan.merged) if scan.is_ordered else access.spans
-        spans: list[Any] = list(await run_in_thread(find, run.values) if run.meter.is_heavy else find(run.values))
-        if not scan.is_ordered:
-            return spans, self.next
-        if (scan.merged or self._entries.buckets) and len(spans) > 1:
-            return spans, self._merged
-        return [span for _, span in (reversed(spans) if scan.is_backwards else spans)], self.next
+    async def next(self, progress: _Progress, wanted: int, skipped: int, run: Run) -> list[bytes]:
+        """Read on, and return the stored rows, but for the first ones that the consumer would skip."""
+        spans, is_first = progress.spans, not progress.count
+        is_one = len(spans) == 1 and not self._is_merged
+        is_skipping = skipped >= SKIPPED_ROWS_MIN and is_one
+        count = progress.count = min(skipped, 4 * READ_ROWS_MAX) if is_skipping else self._count(progress, wanted, run)
+        if is_one:
+            [pairs] = await self.read(spans, count, run, is_skipping)
+            progress.spans = [self.after(spans[0], pairs[-1][0])] if len(pairs) == count else ()
+        else:
+            pairs, progress.spans = await (self._merged if self._is_merged else self._of_several)(spans, count, run)
+        progress.last = last = len(pairs)
+        self.counter.note(run.execution, is_first, last)
+        if is_skipping:
+            progress.skipped, progress.first_wanted = progress.skipped + last, progress.first_wanted - last
+            return []
+        progress.total += last
+        pairs = pairs[skipped:] if skipped else pairs
+        if self.looks_up:
+            return await self.rows_at(self.keys_of_rows(pairs, run), run)
+        return [b""] * len(pairs) if self._is_blind else [*map(_value_of, pairs)]
 
-    def first_count(self, wanted: int, run: Run) -> int:
-        """Return how many rows to read first.  An estimate gets a margin, because a second request costs as much as some dozen rows."""
+    def _count(self, progress: _Progress, wanted: int, run: Run) -> int:
+        """Return how many rows to read next."""
+        scan, total = self.scan, progress.total
+        if total:
+            # Expect the consumer to need as many rows for each further one as so far, but let the total grow by half at least.
+            needed = wanted * total // (progress.first_wanted - wanted) if wanted < progress.first_wanted else ALL
+            return min(max(needed + needed // 4, total // 2, SPAN_ROWS_MIN // 2), 4 * progress.count, READ_ROWS_MAX)
+        is_batched = type(run.reader) is Lockstep
         if wanted >= ALL // 2:
-            return BATCHED_ROWS_MAX if run.reader is BATCHED else BATCH_ROWS_MAX
-        count = max(wanted, self.scan.first_rows)
-        if self.scan.conditions:
-            count = max(count, min(int(wanted / max(self.scan.share, 1 / FILTERED_ROWS_MIN) ** 2) + 2, FILTERED_ROWS_MIN))
-        count += min((count - wanted) // 4, MARGIN_ROWS_MAX)
-        return min(count, BATCHED_ROWS_MAX if run.reader is BATCHED else 4 * BATCH_ROWS_MAX)
+            return BATCHED_ROWS_MAX if is_batched else BATCH_ROWS_MAX
+        count = max(wanted, scan.first_rows - progress.skipped)
+        if scan.conditions:
+            count = max(count, min(int(wanted / max(scan.share, 1 / FILTERED_ROWS_MIN) ** 2) + 2, FILTERED_ROWS_MIN))
+        # An estimate gets a margin, because a second request costs as much as some dozen rows.
+        return min(count + min((count - wanted) // 4, MARGIN_ROWS_MAX), BATCHED_ROWS_MAX if is_batched else READ_ROWS_MAX)
+
+    async def read(self, spans: Sequence[Span], limit: int, run: Run, only_keys: bool = False) -> Sequence[Pairs]:
+        """Read the first rows or entries of each span."""
+        how = limit, self.scan.is_backwards, only_keys or self._is_blind
+        found = await run.reader.scan_many([*map(_span_scan, map(add, zip(spans), repeat(how)))])
+        count = sum(map(len, found))
+        if self._count_read is not None:
+            self._count_read(count)
+        if run.meter.spend(count + len(found) - 1):
+            await run.pause()
+        return found
+
+    async def _of_several(self, spans: Sequence[Span], count: int, run: Run) -> tuple[Pairs, list[Any]]:
+        """Read about `count` rows from the first spans.  Return them, and the spans that are left."""
+        first = spans[: min(SPANS_AT_ONCE, count) if self.scan.is_ordered else SPANS_AT_ONCE]
+        # Of two ordered spans, as those of `(a, b) > (1, 2)`, one mostly has all rows.
+        limit = count if self.scan.is_ordered and len(first) == 2 else max(count // len(first), min(count, SPAN_ROWS_MIN))
+        found = await self.read(first, limit, run)
+        if self.scan.is_ordered and limit in (sizes := [*map(len, found)]):
+            # The rows after a span that has more would come too early.
+            found = found[: sizes.index(limit) + 1]
+        left = [self.after(span, pairs[-1][0]) for span, pairs in zip(first, found) if len(pairs) == limit]
+        return [*chain(*found)], [*left, *spans[len(found) :]]
+
+    async def _merged(self, spans: Sequence[Any], count: int, run: Run) -> tuple[Pairs, list[Any]]:
+        """Do the same for the first `count` rows of all `sorted_spans` together."""
+        found = await self.read([span for _, span in spans], count, run)
+        merged = [(pair[0][spans[at][0] :], at, pair) for at, pairs in enumerate(found) for pair in pairs]
+        merged.sort(reverse=self.scan.is_backwards)
+        last = {at: pair[0] for _, at, pair in merged[:count]}
+        left = [(offset, self.after(span, last[at]) if at in last else span) for at, (offset, span) in enumerate(spans) if found[at]]
+        return [pair for _, _, pair in merged[:count]], left if len(merged) >= count else []
+
+    def after(self, span: Span, key: bytes) -> Span:
+        """Return the part of a span that the scan reads after a key."""
+        return Span(span.start, key) if self.scan.is_backwards else Span(key_after(key), span.end)
 
     async def by_search(self, by_spans: Producer, run: Run, consume: Callable[[Any], Awaitable[int]], wanted: int) -> int:
         """Give the stored rows that inverted indexes find."""
@@ -244,61 +324,27 @@ class ScanReader:
                 wanted = await consume(stored)
         return wanted
 
-    async def _read(self, spans: Iterable[Span], limit: int, run: Run) -> list[list[tuple[bytes, bytes]]]:
-        found = await run.reader.scan_many([SpanScan(span, limit, self.scan.is_backwards) for span in spans])
-        count = sum(map(len, found))
-        if self._count_read is not None:
-            self._count_read(count)
-        if run.meter.spend(count + len(found) - 1):
-            await run.pause()
-        return found
-
     async def _skipped_values(self, run: Run) -> list[Datum]:
         """Return the distinct values of the skipped column, among the keys that begin with the values of the columns before it."""
         access, entries, values = self.scan.access, self._entries, []
         for prefix in access.prefixes(run.values):
             position, left = entries.key_positions[len(prefix)], entries.key_codec.span_of_prefix(prefix, entries.prefix)
-            while not left.is_empty and (pairs := (await self._read([left], 1, run))[0]):
-                run.meter.spend(int(SKIP_COST))
+            while not left.is_empty and (pairs := (await run.reader.scan_many([SpanScan(left, 1, self.scan.is_backwards)]))[0]):
+                if self._count_read is not None:
+                    self._count_read(1)
+                if run.meter.spend(int(SKIP_COST) + 1):
+                    await run.pause()
                 values.append(entries.decode(pairs[0][1])[position])
                 own = entries.key_codec.span_of_prefix((*prefix, values[-1]), entries.prefix)
                 left = Span(left.start, own.start) if self.scan.is_backwards else Span(own.end, left.end)
         return values
 
-    async def next(self, spans: Sequence[Any], count: int, run: Run) -> tuple[list[bytes], list[Any]]:
-        """Read about `count` values from the first spans.  Return them, and the spans that are left."""
-        if len(spans) == 1:
-            (pairs,) = await self._read(spans, count, run)
-            return list(map(_value_of, pairs)), [self._after(spans[0], pairs[-1][0])] if len(pairs) == count else []
-        first = spans[: min(SPANS_AT_ONCE, count) if self.scan.is_ordered else SPANS_AT_ONCE]
-        # Of two ordered spans, as those of `(a, b) > (1, 2)`, one mostly has all rows.
-        limit = count if self.scan.is_ordered and len(first) == 2 else max(count // len(first), min(count, SPAN_ROWS_MIN))
-        found = await self._read(first, limit, run)
-        if self.scan.is_ordered:
-            # The rows after a span that has more would come too early.
-            found = found[: next((at + 1 for at, pairs in enumerate(found) if len(pairs) == limit), None)]
-        left = [self._after(span, pairs[-1][0]) for span, pairs in zip(first, found) if len(pairs) == limit]
-        return [value for pairs in found for _, value in pairs], [*left, *spans[len(found) :]]
-
-    async def _merged(self, spans: list[Any], count: int, run: Run) -> tuple[list[bytes], list[Any]]:
-        """Read the first `count` values of all `sorted_spans` together.  Return as `next` does."""
-        found = await self._read([span for _, span in spans], count, run)
-        merged = [(key[spans[at][0] :], at, key, value) for at, pairs in enumerate(found) for key, value in pairs]
-        merged.sort(reverse=self.scan.is_backwards)
-        last = {at: key for _, at, key, _ in merged[:count]}
-        left = [(offset, self._after(span, last[at]) if at in last else span) for at, (offset, span) in enumerate(spans) if found[at]]
-        return [value for *_, value in merged[:count]], left if len(merged) >= count else []
-
-    def _after(self, span: Span, key: bytes) -> Span:
-        return Span(span.start, key) if self.scan.is_backwards else Span(key_after(key), span.end)
-
-    async def looked_up(self, entries: Sequence[bytes], run: Run) -> list[bytes]:
-        """Return the stored rows for entries of an index."""
-        assert self.row_keys is not None, "of an index that lacks columns"
-        if not (keys := self.row_keys(entries, run.values)):
+    async def rows_at(self, keys: Sequence[bytes], run: Run) -> list[bytes]:
+        """Return the stored rows that some entries of an index point to."""
+        if not keys:
             return []
         run.meter.spend(int((len(keys) - 1) * LOOKUP_COST))
-        return list(filter(None, await run.reader.get(keys)))
+        return [*filter(None, await run.reader.get(keys))]
 
 
 class _LockingScan:
@@ -308,12 +354,12 @@ class _LockingScan:
         assert scan.lock is not None, "the caller has checked it"
         self._scan, self._wait, self._reader = scan, scan.lock, reader
         self._passing = filtering(scan.conditions, scan.columns, compile_) if scan.conditions else None
-        self._keys, self._has_array = scan.access.key_finder(), scan.access.has_array
+        self._keys = reader.find
 
     async def rows(self, run: Run) -> list[Row]:
         """Return the rows that satisfy the conditions."""
         scan, reader, execution, strength = self._scan, self._reader, run.execution, self._scan.strength
-        keys = await reader.many_keys(self._keys, run) if self._has_array or run.meter.is_heavy else self._keys(run.values)
+        keys = self._keys(run.values) if reader.finds_at_once and not run.meter.is_heavy else await reader.located(run)
         if not keys:
             return []
         is_weak, has_conditions = execution.is_weak, self._passing is not None

@@ -6,15 +6,19 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
+from itertools import chain, repeat
+from operator import add, itemgetter
 
-from dsdb.sql.execute.operators.batching import RUNS_MAX, fill_once
-from dsdb.sql.execute.operators.groups import sorter
+import msgspec
+
+from dsdb.sql.execute.operators.batching import RUNS_MAX, Lockstep, fill_once
+from dsdb.sql.execute.operators.groups import sorting
 from dsdb.sql.execute.operators.long_values import may_lengthen
 from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.pulling import PulledRows, pull_together
+from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import is_plain
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
-from dsdb.sql.execute.operators.steps import SeenRows, equality_key, projecting
+from dsdb.sql.execute.operators.steps import SeenRows, equality_key
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, SortKey
 from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Operator, Project, RecursiveUnion, Scan, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
@@ -47,18 +51,27 @@ def is_simple_scan(operator: Operator, *, computes: bool = True) -> bool:
 
 
 async def one_after_another(sources: Sequence[Producer], share_requests: bool, run: Run, consume: Consumer, wanted: int) -> int:
-    """Give the rows of some sources.  share_requests: as for `pull_together`."""
-    for at in range(0, len(sources), size := RUNS_MAX if share_requests else 1):
-        if wanted <= 0:
-            break
-        if len(part := sources[at : at + size]) == 1:
-            wanted = await part[0](run, consume, wanted)
-            continue
-        async with AsyncExitStack() as stack:
-            for source, first in (await pull_together(part, stack, run, wanted, share_requests=True)).items():
-                rows = first
-                while rows and wanted > 0 and (wanted := await consume(rows)) > 0:
-                    rows = await source.next(wanted)
+    """Give the rows of some sources.  share_requests: they read their first batches together, so each must be a simple scan."""
+    lockstep, turn = Lockstep(run), 0
+
+    async def take(at: int, rows: Sequence[Row]) -> int:
+        nonlocal wanted
+        while turn < at:
+            await lockstep.ask()
+        wanted = await consume(rows) if wanted > 0 and rows else wanted
+        return wanted
+
+    async def in_turn(at: int) -> None:
+        nonlocal turn
+        await sources[at](lockstep.shared_run(), partial(take, at), wanted)
+        await take(at, ())
+        turn += 1
+
+    while turn < len(sources) and wanted > 0:
+        if share_requests and turn + 1 < len(sources):
+            await lockstep.drive([in_turn(at) for at in range(turn, min(turn + RUNS_MAX, len(sources)))])
+        else:
+            wanted, turn = await sources[turn](run, consume, wanted), turn + 1
     return wanted
 
 
@@ -66,26 +79,39 @@ def merging(
     order: Sequence[SortKey], columns: Sequence[str], compile_: Compiler
 ) -> Callable[[Sequence[Producer], bool, Run, Consumer, int], Awaitable[int]]:
     """Merge sorted sources: sort their present batches together, and give the rows up to the end of the first batch that ends."""
-    keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
+    sort, own, source_of = sorting(order, columns, compile_), itemgetter(slice(-1)), itemgetter(-1)
 
     async def produce(sources: Sequence[Producer], share_requests: bool, run: Run, consume: Consumer, wanted: int) -> int:
-        async with AsyncExitStack() as stack:
-            waiting = await pull_together(sources, stack, run, wanted, share_requests=share_requests)
-            while wanted > 0:
-                waiting = {source: found for source, rows in waiting.items() if (found := rows or await source.next(wanted))}
-                if not waiting:
-                    break
-                rows, owners = (
-                    [row for batch in waiting.values() for row in batch],
-                    [each for each, batch in waiting.items() for _ in batch],
-                )
-                numbers = numbers_of(await keys(rows, run))
-                count = min({owners[number]: at for at, number in enumerate(numbers, start=1)}.values())
-                ready, left = numbers[:count], {source: list[Row]() for source in waiting}
-                for number in numbers[count:]:
-                    left[owners[number]].append(rows[number])
-                waiting = dict(left)
-                wanted = await give([rows[number] for number in ready], run, consume, wanted)
+        lockstep = Lockstep(run)
+        # For each source that has not ended, the rows that it waits to give.  Each ends with the number of its source.
+        held: dict[int, list[Row]] = {at: [] for at in range(len(sources))}
+
+        async def take(at: int, rows: Sequence[Row]) -> int:
+            held[at] = [*map(add, rows, repeat((at,)))]
+            while held[at] and wanted > 0:
+                await lockstep.ask()
+            return wanted
+
+        async def pull(at: int) -> None:
+            for _ in range(at // RUNS_MAX if share_requests else 0):
+                await lockstep.ask()
+            await sources[at](lockstep.shared_run() if share_requests else run, partial(take, at), wanted)
+            del held[at]
+
+        async def merge() -> None:
+            nonlocal wanted
+            while held and wanted > 0:
+                if not all(held.values()):
+                    await lockstep.ask()
+                    continue
+                rows = await sort([*chain(*held.values())], run)
+                count = min(dict(zip(map(source_of, rows), range(1, len(rows) + 1))).values())
+                held.update({at: [] for at in held})
+                for row in rows[count:]:
+                    held[source_of(row)].append(row)
+                wanted = await give([*map(own, rows[:count])], run, consume, wanted)
+
+        await lockstep.drive([*map(pull, range(len(sources))), merge()])
         return wanted
 
     return produce
@@ -93,15 +119,15 @@ def merging(
 
 def compile_set_operation(operation: SetOperation, compile_: Compiler) -> Producer:
     """Compile INTERSECT or EXCEPT."""
-    source, other, key_of = compile_(operation.source), compile_(operation.other), equality_key(operation.types)
+    source, other, key_of = compile_(operation.source), compile_.rows(operation.other), equality_key(operation.types)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        counts, seen = Counter(map(key_of, await collect(other, run))), SeenRows()
+        counts, seen = Counter(map(key_of, await other(run, ALL))), SeenRows(key_of)
 
         async def take(rows: Sequence[Row]) -> int:
             nonlocal wanted
             found = []
-            for row in rows if operation.is_all else seen.new(rows, list(map(key_of, rows))):
+            for row in rows if operation.is_all else seen.new(rows):
                 key = key_of(row)
                 has_match = counts[key] > 0
                 if has_match:
@@ -209,18 +235,16 @@ def compile_cte_scan(scan: CteScan, compile_: Compiler) -> Producer:
     return produce
 
 
-class _Recursion:
-    """The progress of a recursive query."""
+class _Recursion(msgspec.Struct):
+    """The progress of a recursive query.  newest: the rows of the last step; None before the first."""
 
-    def __init__(self) -> None:
-        self.newest: Sequence[Row] | None = None
-        """The rows of the last step; None before the first."""
-        self.seen = SeenRows()
+    seen: SeenRows
+    newest: Sequence[Row] | None = None
 
 
 def compile_recursive_union(union: RecursiveUnion, compile_: Compiler) -> Producer:
     """Compile a recursive query.  It gives each step as one batch, and continues where its last call with the same `Run.local` stopped."""
-    start, step, key_of = compile_(union.source), compile_(union.step), equality_key(union.types)
+    start, step, key_of = compile_.rows(union.source), compile_.rows(union.step), equality_key(union.types)
 
     def step_over(newest: Sequence[Row], run: Run) -> Run:
         async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
@@ -229,13 +253,13 @@ def compile_recursive_union(union: RecursiveUnion, compile_: Compiler) -> Produc
         return _with_rows(run, union.name, rows)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        state: _Recursion = run.local.setdefault(union, _Recursion())
+        state: _Recursion = run.local.setdefault(union, _Recursion(SeenRows(key_of)))
         while wanted > 0 and ((before := state.newest) is None or before):
             if run.meter.spend(len(before or ()) + int(RUN_COST)):
                 await run.pause()
-            made = await (collect(start, run) if before is None else collect(step, step_over(before, run)))
+            made = await (start(run, ALL) if before is None else step(step_over(before, run), ALL))
             if state.newest is before:
-                state.newest = made = state.seen.new(made, list(map(key_of, made))) if union.is_distinct else made
+                state.newest = made = state.seen.new(made) if union.is_distinct else made
             else:
                 made = []  # another run that is in lockstep with this one was first
             wanted = await consume(made)

@@ -7,20 +7,21 @@ Invariants:
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
 from collections.abc import Awaitable, Callable, Sequence
+from operator import add, itemgetter
 from typing import Any, TypeAlias
 
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
 from dsdb.sql.execute.operators.calls_ahead import CallsAhead, shared_calls
-from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, compile_awaited, has_effects
-from dsdb.sql.execute.operators.long_values import may_lengthen, next_batch_size
+from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, has_effects
+from dsdb.sql.execute.operators.long_values import long_values_test, may_lengthen, next_batch_size
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
-from dsdb.sql.execute.operators.row_loops import Compute, Keep, RowStep, is_quick, positions_of, write_steps
+from dsdb.sql.execute.operators.row_loops import Compute, Convert, Keep, is_quick, positions_of, simplified, write_conditions, write_steps
 from dsdb.sql.execute.operators.run import ALL, Run
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.ir.rewriting import nodes_in
-from dsdb.sql.ir.scalars import Call, ColumnRef, Scalar, routine_of, type_of
-from dsdb.sql.plan.operators import Distinct, Filter, Limit, Project, Values, subplans_in
+from dsdb.sql.ir.rewriting import column_names, nodes_in
+from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Scalar, routine_of, type_of
+from dsdb.sql.plan.operators import Distinct, Filter, Limit, Operator, Project, Values, subplans_in
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row, picker
@@ -32,16 +33,20 @@ Step: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
 """Turns a batch into another."""
 
 
-def _looping(step: RowStep, columns: Sequence[str]) -> Step:
-    """Compile a step that waits only for a thread."""
-    source = Source("step", "rows, run", is_async=True)
-    source.line(f"return {write_steps(source, 'rows', columns, [step], 'run')}")
-    function: Step = source.function()
-    return function
+def _for_one_row(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) -> Awaited:
+    """Compile the function that takes a row through a step.  It returns None for a row that is dropped."""
+    source = Source("evaluate", "row, run", is_async=True)
+    writer = AwaitingWriter(source, compile_, [("row", positions_of(columns))])
+    if isinstance(step, Keep):
+        write_conditions(writer, step.scalars, "return None")
+    source.line("return row" if isinstance(step, Keep) else f"return {'row + ' * step.keeps_row}{writer.row(step.scalars)}")
+    evaluate: Awaited = source.function()
+    return evaluate
 
 
-def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
-    """Return a function that evaluates scalars for each row of a batch, with shared requests of sub-queries and functions."""
+def _awaiting(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) -> Step:
+    """Compile a step that waits for each row.  The rows share the requests of their sub-queries and functions."""
+    evaluate, scalars = _for_one_row(step, columns, compile_), step.scalars
     subplans = [subplan for node in scalars for subplan in subplans_in(node)]
     width = CALLS_MAX if any(isinstance(part, Call) and part.vector_function for node in scalars for part in nodes_in(node)) else 1
     width = 1 if has_effects(scalars) else RUNS_MAX if any(subplan.arguments.columns for subplan in subplans) else width
@@ -49,99 +54,130 @@ def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequenc
     first = width if all(subplan.arguments.columns for subplan in subplans) else 1
     calls = shared_calls(evaluate, scalars)
 
-    async def values(rows: Sequence[Row], run: Run) -> list[Any]:
-        if len(rows) == 1:
-            return [await evaluate(rows[0], run)]
-        if calls is not None:
-            ahead = CallsAhead(calls, rows, run)
-            return [await ahead.next(ALL) for _ in rows]
+    async def rows_of(rows: Sequence[Row], run: Run) -> Sequence[Row]:
         found: list[Any] = []
-        while len(found) < len(rows):
-            found += await for_each(rows[len(found) : len(found) + (width if found else first)], run, evaluate)
-        return found
+        ahead = calls and CallsAhead(calls, rows, run)
+        while (at := len(found)) < len(rows):
+            found += [await ahead.next(ALL)] if ahead else await for_each(rows[at : at + (width if at else first)], run, evaluate)
+        return [row for row in found if row is not None] if isinstance(step, Keep) else found
 
-    return values
+    return rows_of
+
+
+def compile_step(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) -> Step:
+    """Compile a step of planned scalars.  Unless effects show the order, those that need no waiting are evaluated for the whole batch."""
+    scalars, are_awaited = step.scalars, [not isinstance(node, ColumnRef) and not is_immediate(node) for node in step.scalars]
+    if not any(are_awaited):
+        source, is_long = Source("step", "rows, run", is_async=True), long_values_test(scalars, positions_of(columns))
+        source.line(f"return {write_steps(source, 'rows', columns, [simplified(step, columns)], is_long)}")
+        function: Step = source.function()
+        return function
+    places, count = sorted(range(len(scalars)), key=are_awaited.__getitem__), are_awaited.count(False)
+    if not count or (isinstance(step, Compute) and (count == 1 or has_effects(scalars) or may_lengthen(scalars))):
+        return _awaiting(step, columns, compile_)
+    first, second = (compile_step(type(step)([scalars[at] for at in part]), columns, compile_) for part in (places[:count], places[count:]))
+    in_order = picker(sorted(range(len(places)), key=places.__getitem__))
+
+    async def in_two_parts(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        if isinstance(step, Keep):
+            return await second(await first(rows, run), run)
+        values = map(in_order, map(add, await first(rows, run), await second(rows, run)))
+        return [*map(add, rows, values)] if step.keeps_row else [*values]
+
+    return in_two_parts
 
 
 def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Compiler) -> Step:
     """Compile the step that keeps the rows which satisfy planned conditions."""
-    awaited = [condition for condition in conditions if not is_immediate(condition)]
-    first = _looping(Keep(list(filter(is_immediate, conditions)) if awaited else conditions), columns)
-    later = [_for_rows(compile_awaited(condition, columns, compile_), [condition]) for condition in awaited]
-
-    async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-        rows = await first(rows, run)
-        for truths in later:
-            rows = [row for row, truth in zip(rows, await truths(rows, run)) if truth is True]
-        return rows
-
-    return step if later else first
+    return compile_step(Keep(conditions), columns, compile_)
 
 
 def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Compiler) -> Step:
     """Compile the step that turns each row into the values of planned scalars."""
-    if all(isinstance(node, ColumnRef) or is_immediate(node) for node in scalars):
-        return _looping(Compute(scalars), columns)
-    places = sorted(range(len(scalars)), key=lambda at: not is_immediate(scalars[at]))
-    if (count := sum(map(is_immediate, scalars))) > 1 and not has_effects(scalars) and not may_lengthen(scalars):
-        # No effect shows the order of evaluation, so the values that need no waiting are computed for the whole batch.
-        first, second = (projecting([scalars[at] for at in part], columns, compile_) for part in (places[:count], places[count:]))
-        in_order = picker(list(map(places.index, range(len(scalars)))))
-
-        async def joined(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-            return [in_order(one + other) for one, other in zip(await first(rows, run), await second(rows, run))]
-
-        return joined
-    source = Source("evaluate", "row, run", is_async=True)
-    source.line(f"return {AwaitingWriter(source, compile_, [('row', positions_of(columns))]).row(scalars)}")
-    return _for_rows(source.function(), scalars)
+    return compile_step(Compute(scalars), columns, compile_)
 
 
-def write_step(step: Step, rows: str, columns: Sequence[str], pipeline: Pipeline, flow: Flow, lazy: Sequence[Scalar]) -> None:
-    """Write the call of a step for some rows.  columns: of its results.  lazy: its scalars, if they have effects."""
-    source, row = pipeline.source, pipeline.source.local("row")
-    if lazy and (calls := shared_calls(lambda each, run: step((each,), run), lazy)) is not None:
-        ahead = source.assign(f"{source.bind(CallsAhead, 'ahead')}({source.bind(calls, 'calls')}, {rows}, run)", "ahead")
-        call = f"{ahead}.next({flow.wanted})"
-    else:
-        call = f"{source.bind(step, 'step')}({f'({row},)' if lazy else rows}, run)"
-    with source.block(f"for {row} in {rows}" if lazy else f"if {rows}"):
-        flow.take(Batch(source.assign(f"await {call}", "rows"), columns))
-        if lazy:
+def through(step: Keep | Compute, columns: Sequence[str], pipeline: Pipeline, flow: Flow, *, is_lazy: bool = False) -> Flow:
+    """Return the consumer that takes rows with some columns through a step.  is_lazy: only wanted rows may have effects."""
+    source, keeps_row = pipeline.source, isinstance(step, Keep) or step.keeps_row
+    if keeps_row and not step.scalars:
+        return flow
+    if is_quick(step.scalars, columns):
+        simple = simplified(step, columns)
+        only_picks = isinstance(simple, Convert)
+        is_blind = (only_picks and flow.is_blind) or (not keeps_row and not column_names(step.scalars))
+        return Flow(lambda batch: flow.take(batch.then(simple)), flow.wanted, flow.skipped if only_picks else None, is_blind)
+    results = (*(columns if keeps_row else ()), *(step.columns if isinstance(step, Compute) else ()))
+
+    def take_all(batch: Batch) -> None:
+        function = source.bind(compile_step(step, columns, pipeline.compile), "step")
+        with source.block(f"if {(rows := pipeline.rows(batch))}"):
+            flow.take(Batch(source.assign(f"await {function}({rows}, run)", "rows"), results))
+
+    def take_each(batch: Batch) -> None:
+        rows, row, evaluate = pipeline.rows(batch), source.local("row"), _for_one_row(step, columns, pipeline.compile)
+        if (calls := shared_calls(evaluate, step.scalars)) is None:
+            call = f"{source.bind(evaluate, 'evaluate')}({row}, run)"
+        else:
+            ahead = source.assign(f"{source.bind(CallsAhead, 'ahead')}({source.bind(calls, 'calls')}, {rows}, run)", "ahead")
+            call = f"{ahead}.next({flow.wanted})"
+        with source.block(f"for {row} in {rows}"):
+            source.line(f"if ({row} := await {call}) is None: continue")
+            flow.take(Batch(source.assign(f"[{row}]", "rows"), results))
             source.line(f"if {flow.wanted} <= 0: break")
 
-
-def filtered(conditions: Sequence[Scalar], columns: Sequence[str], pipeline: Pipeline, flow: Flow, *, is_lazy: bool = False) -> Flow:
-    """Return the consumer that passes on the rows which satisfy planned conditions."""
-    if not conditions:
-        return flow
-    if is_quick(conditions, columns):
-        return Flow(lambda batch: flow.take(batch.then(Keep(conditions))), flow.wanted)
-    step = filtering(conditions, columns, pipeline.compile)
-    return Flow(lambda batch: write_step(step, pipeline.rows(batch), columns, pipeline, flow, conditions if is_lazy else ()), flow.wanted)
+    return Flow(take_each if is_lazy and has_effects(step.scalars) else take_all, flow.wanted)
 
 
-def equality_key(types: Sequence[SqlType]) -> Callable[[Row], object]:
-    """Return a function whose results are equal for rows that DISTINCT takes for the same."""
+class Operands:
+    """Gives the scalars of an operator places in the rows of its source.  Columns stay where they are, and other values follow them."""
+
+    def __init__(self, source: Operator) -> None:
+        self._source, self.columns = source, source.columns
+        self._steps: list[tuple[Compute, Sequence[str]]] = []
+
+    def place(self, scalars: Sequence[Scalar]) -> list[int]:
+        """Return the positions of some scalars, which may use the columns of earlier ones."""
+        positions, computed = positions_of(self.columns), [node for node in scalars if not isinstance(node, ColumnRef)]
+        numbers = range(len(self.columns), len(self.columns) + len(computed))
+        self._steps.append((step := Compute(computed, [f"placed {at}" for at in numbers], keeps_row=True), self.columns))
+        self.columns, unused = (*self.columns, *step.columns), iter(numbers)
+        return [positions[node.name] if isinstance(node, ColumnRef) else next(unused) for node in scalars]
+
+    def write(self, pipeline: Pipeline, flow: Flow) -> None:
+        """Write the source, and the steps that add the values."""
+        for step, columns in reversed(self._steps):
+            flow = through(step, columns, pipeline, flow)
+        pipeline.write(self._source, flow)
+
+    def trimmed(self, rows: str) -> Batch:
+        """Return the batch of some such rows without the added values."""
+        own = self._source.columns
+        return Batch(rows, self.columns, (Convert(itemgetter(slice(len(own))), own),) if len(own) < len(self.columns) else ())
+
+
+def equality_key(types: Sequence[SqlType], positions: Sequence[int] | None = None) -> Callable[[Row], object]:
+    """Return a function whose results are equal for rows that DISTINCT takes for the same.  positions: of the values, if not all."""
     keys = [comparison_key(with_default_order(type_, None), only_equality=True) for type_ in types]
+    pick: Callable[[Row], Row] = tuple if positions is None else picker(positions)
     if not any(keys):
-        return tuple
-    return lambda row: tuple([value if key is None or value is None else key(value) for key, value in zip(keys, row)])
+        return pick
+    return lambda row: tuple([value if key is None or value is None else key(value) for key, value in zip(keys, pick(row))])
 
 
 class SeenRows:
     """The keys of the rows that an operator has given, with their memory."""
 
-    def __init__(self) -> None:
-        self._keys: set[object] = set()
+    def __init__(self, key_of: Callable[[Row], object]) -> None:
+        self._key_of, self._keys = key_of, set[object]()
         self._rows: HeldRows[Row] = HeldRows("the distinct rows need")
 
-    def new(self, rows: Sequence[Row], keys: Sequence[object]) -> list[Row]:
+    def new(self, rows: Sequence[Row]) -> list[Row]:
         """Return the rows whose keys are new, and remember these.  Raises OutOfMemoryError."""
-        found = []
-        for row, key in zip(rows, keys):
-            if key not in self._keys:
-                self._keys.add(key)
+        found, seen = [], self._keys
+        for row, key in zip(rows, map(self._key_of, rows)):
+            if key not in seen:
+                seen.add(key)
                 found.append(row)
         self._rows.take(found)
         return found
@@ -167,8 +203,11 @@ def write_values(values: Values, pipeline: Pipeline, flow: Flow) -> None:
 
 def write_filter(filter_: Filter, pipeline: Pipeline, flow: Flow) -> None:
     """Write a filter."""
-    conditions, source = filter_.conditions, filter_.source
-    pipeline.write(source, filtered(conditions, source.columns, pipeline, flow, is_lazy=has_effects(conditions)))
+    conditions, columns = filter_.conditions, filter_.source.columns
+    if has_effects(conditions):
+        flow = through(Keep([each for each in conditions if not is_immediate(each)]), columns, pipeline, flow, is_lazy=True)
+        conditions = tuple(filter(is_immediate, conditions))
+    pipeline.write(filter_.source, through(Keep(conditions), columns, pipeline, flow))
 
 
 def project_step(project: Project) -> Compute:
@@ -178,51 +217,38 @@ def project_step(project: Project) -> Compute:
 
 def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:
     """Write a projection."""
-    columns, values, source = project.source.columns, project.values, pipeline.source
-    if is_quick(values, columns):
-        step, only_picks = project_step(project), all(isinstance(node, ColumnRef) for node in values)
-        pipeline.write(project.source, Flow(lambda batch: flow.take(batch.then(step)), flow.wanted, flow.skipped if only_picks else None))
+    columns, source = project.source.columns, pipeline.source
+    computing = through(project_step(project), columns, pipeline, flow, is_lazy=True)
+    if not may_lengthen(project.values):
+        pipeline.write(project.source, computing)
         return
-    compute = projecting(values, columns, pipeline.compile)
-
-    async def extend(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-        return [row + more for row, more in zip(rows, await compute(rows, run))]
-
-    def take(rows: str) -> None:
-        write_step(
-            extend if project.keeps_source else compute, rows, project.columns, pipeline, flow, values if has_effects(values) else ()
-        )
 
     def take_small_batches(batch: Batch) -> None:
         rows = source.assign(pipeline.rows(batch), "rest")
         with source.block(f"while {rows} and {flow.wanted} > 0"):
             part, made = source.assign(f"{rows}[:{size}]", "part"), source.assign("run.meter.long_bytes", "made")
             source.line(f"{rows} = {rows}[{size}:]")
-            take(part)
+            computing.take(Batch(part, columns))
             source.line(f"{size} = {source.bind(next_batch_size, 'next_size')}({size}, len({part}), run.meter.long_bytes - {made})")
 
-    if may_lengthen(values):
-        size = pipeline.state("1", "size")
-        pipeline.write(project.source, Flow(take_small_batches, flow.wanted))
-    else:
-        pipeline.write(project.source, Flow(lambda batch: take(pipeline.rows(batch)), flow.wanted))
+    size = pipeline.state("1", "size")
+    pipeline.write(project.source, Flow(take_small_batches, flow.wanted))
 
 
 def write_distinct(distinct: Distinct, pipeline: Pipeline, flow: Flow) -> None:
     """Write DISTINCT."""
-    source, columns = pipeline.source, distinct.source.columns
-    keys = source.bind(projecting(distinct.keys, columns, pipeline.compile), "keys")
-    key_of, seen = source.bind(equality_key(list(map(type_of, distinct.keys))), "key"), source.assign(f"{source.bind(SeenRows, 'seen')}()")
-
-    def take(batch: Batch) -> None:
-        rows = pipeline.rows(batch)
-        flow.take(Batch(source.assign(f"{seen}.new({rows}, [*map({key_of}, await {keys}({rows}, run))])", "rows"), columns))
-
-    pipeline.write(distinct.source, Flow(take, flow.wanted))
+    source, operands = pipeline.source, Operands(distinct.source)
+    key_of = source.bind(equality_key(list(map(type_of, distinct.keys)), operands.place(distinct.keys)), "key")
+    seen = source.assign(f"{source.bind(SeenRows, 'seen')}({key_of})", "seen")
+    operands.write(
+        pipeline, Flow(lambda batch: flow.take(operands.trimmed(source.assign(f"{seen}.new({pipeline.rows(batch)})", "rows"))), flow.wanted)
+    )
 
 
 def _write_counts(limit: Scalar | None, offset: Scalar | None, source: Source, compile_: Compiler) -> str:
     """Write LIMIT and OFFSET, and return the expression of both numbers."""
+    if offset is None and isinstance(limit, Constant) and isinstance(limit.value, int) and limit.value >= 0:
+        return source.bind((limit.value, 0), "counts")
     writer = AwaitingWriter(source, compile_)
     skipped, most = ["None" if node is None else writer.value(node) for node in (offset, limit)]
     return f"{source.bind(_checked_counts, 'checked')}({most}, {skipped})"
@@ -250,15 +276,16 @@ def write_limit(limit: Limit, pipeline: Pipeline, flow: Flow) -> None:
     counts = source.assign(_write_counts(limit.limit, limit.offset, source, pipeline.compile), "counts")
     if limit.gives_skipped:
         source.line(f"{counts} = {counts}[0] and min(sum({counts}), {ALL}), 0")
-    left, skipped = pipeline.state(f"{counts}[0]", "left"), pipeline.state(f"{counts}[1]", "skipped")
-    wanted = pipeline.state(demand := f"min({left}, {flow.wanted}) + {skipped}", "wanted")
+    left, skips = pipeline.state(f"{counts}[0]", "left"), limit.offset is not None
+    skipped = pipeline.state(f"{counts}[1]", "skipped") if skips else None
+    wanted = pipeline.state(demand := f"min({left}, {flow.wanted})" + f" + {skipped}" * skips, "wanted")
 
     def take(batch: Batch) -> None:
         rows = pipeline.rows(batch)
-        given = source.assign(f"{rows}[{skipped} : {skipped} + {left}]", "rows")
-        source.line(f"{left}, {skipped} = {left} - len({given}), max({skipped} - len({rows}), 0)")
+        given = source.assign(f"{rows}[{skipped} : {skipped} + {left}]" if skips else f"{rows}[:{left}]", "rows")
+        source.line(f"{left} -= len({given})" + f"; {skipped} = max({skipped} - len({rows}), 0)" * skips)
         flow.take(Batch(given, limit.columns))
         source.line(f"{wanted} = {demand}")
 
     with source.block(f"if {left}"):
-        pipeline.write(limit.source, Flow(take, wanted, None if limit.offset is None else skipped))
+        pipeline.write(limit.source, Flow(take, wanted, skipped, flow.is_blind))

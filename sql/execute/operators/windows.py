@@ -12,16 +12,17 @@ from __future__ import annotations  # each plan makes closures, which would eval
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import groupby
+from operator import add, itemgetter
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.errors import FrameOffsetError, NthValueError, NtileError, NullNotAllowedError
 from dsdb.sql.execute.operators.expressions import compile_awaited, reducer_of
-from dsdb.sql.execute.operators.groups import INLINE_ROWS_MAX, in_runs, sorted_key, sorter
+from dsdb.sql.execute.operators.groups import INLINE_ROWS_MAX, in_runs, run_key, sorter
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
-from dsdb.sql.execute.operators.steps import equality_key, projecting
+from dsdb.sql.execute.operators.steps import Operands, equality_key, projecting
 from dsdb.sql.functions.registry import Fold
-from dsdb.sql.ir.scalars import AggregateCall, FrameEnd, WindowFrame, type_of
+from dsdb.sql.ir.scalars import AggregateCall, FrameEnd, WindowFrame, sorted_values, type_of
 from dsdb.sql.plan.operators import Window
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
@@ -45,54 +46,52 @@ class Partition(NamedTuple):
 
 def compile_window(window: Window, compile_: Compiler) -> Producer:
     """Compile the calls over one PARTITION BY and ORDER BY.  The rows leave in that order."""
-    source, columns, width = compile_(window.source), window.source.columns, len(window.partition)
-    order = [*window.partition, *window.order]
-    run_of = sorted_key([element.value for element in order], range(window.presorted))
-    keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
-    types = [each.value.type for each in order]
-    partition_of, peers_of = equality_key(types[:width]), equality_key(types)
+    operands, columns, width = Operands(window.source), window.source.columns, len(window.partition)
+    positions = operands.place(keys := sorted_values(order := [*window.partition, *window.order]))
+    source, sort, own = compile_.producer(operands.write), sorter(order, positions), itemgetter(slice(len(columns)))
+    run_of, types = run_key(keys, positions, range(window.presorted)), [key.type for key in keys]
+    partition_of, peers_of = equality_key(types[:width], positions[:width]), equality_key(types, positions)
     calls = [_compile_call(node, columns, compile_) for node in window.calls]
 
-    def partitions(rows: Sequence[Row], values: Sequence[Row]) -> list[Partition]:
+    def partitions(rows: Sequence[Row]) -> list[Partition]:
         found = []
-        for _, numbers in groupby(numbers_of(values), lambda number: partition_of(values[number][:width])):
+        for _, members in groupby(sort(rows), partition_of):
             found.append(part := Partition([], [], [0]))
-            for group, (_, peers) in enumerate(groupby(numbers, lambda number: peers_of(values[number]))):
-                part.rows.extend([rows[number] for number in peers])
+            for group, (_, peers) in enumerate(groupby(members, peers_of)):
+                part.rows.extend(peers)
                 part.groups.extend([group] * (len(part.rows) - part.edges[-1]))
                 part.edges.append(len(part.rows))
         return found
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         # If runs are parts of a partition, its rows so far, of which the first have been given.
-        rows, values, given = HeldRows[Row](_WHAT), list[Row](), 0
+        held, given = HeldRows[Row](_WHAT), 0
 
-        async def compute(rows: Sequence[Row], values: Sequence[Row], given: int) -> int:
+        async def compute(rows: Sequence[Row], given: int) -> int:
             """Give the rows after the first ones.  Return the size of the last partition."""
             nonlocal wanted
-            parts = await evaluate_in_thread(partitions, rows, values) if len(rows) > INLINE_ROWS_MAX else partitions(rows, values)
+            parts = await evaluate_in_thread(partitions, rows) if len(rows) > INLINE_ROWS_MAX else partitions(rows)
             for part in parts:
                 if wanted > 0:
-                    results = zip(*[await call(part, run) for call in calls])
-                    wanted, given = await give([row + more for row, more in zip(part.rows, results)][given:], run, consume, wanted), 0
+                    results = map(add, map(own, part.rows), zip(*[await call(part, run) for call in calls]))
+                    wanted, given = await give([*results][given:], run, consume, wanted), 0
             return len(parts[-1].rows) if parts else 0
 
-        async def process(new_rows: Sequence[Row], new_values: Sequence[Row]) -> int:
-            nonlocal rows, values, given
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal held, given
             if window.presorted <= width:
-                await compute(new_rows, new_values, 0)
+                await compute(rows, 0)
                 return wanted
-            rows.take(new_rows)
-            values += new_values
+            held.take(rows)
             # Each computation begins at the partition's first row, so the next waits for twice as many.
-            if rows and len(rows) >= 2 * given:
-                given = await compute(rows, values, given)
-                last, rows, values = rows[-given:], HeldRows[Row](_WHAT), values[-given:]
-                rows.take(last)
+            if held and len(held) >= 2 * given:
+                given = await compute(held, given)
+                last, held = held[-given:], HeldRows[Row](_WHAT)
+                held.take(last)
             return wanted
 
-        if await in_runs(source, keys, run_of, run, process, wanted) > 0 and len(rows) > given:
-            await compute(rows, values, given)
+        if await in_runs(source, run_of, run, take, wanted) > 0 and len(held) > given:
+            await compute(held, given)
         return wanted
 
     return produce

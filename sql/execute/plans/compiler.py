@@ -19,23 +19,23 @@ WRITERS: dict[type[operators.Operator], Callable[[Any, Pipeline, Flow], None]] =
     operators.Project: steps.write_project,
     operators.Distinct: steps.write_distinct,
     operators.Limit: steps.write_limit,
+    operators.ProjectSet: project_set.write_project_set,
+    operators.NextValues: next_values.write_next_values,
+    operators.Aggregate: groups.write_aggregate,
+    operators.Sort: groups.write_sort,
     operators.NestedLoop: joins.write_nested_loop,
     operators.HashJoin: joins.write_hash_join,
     operators.Mutate: write_mutate,
 }
-"""The operators that pass rows on, and share a generated function."""
+"""The operators that share a generated function."""
 PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compiler], Producer]] = {
     operators.PartitionScan: compile_partition_scan,
     operators.VirtualScan: compile_virtual_scan,
     operators.EngineQuery: engine.compile_engine_query,
     operators.Adaptive: engine.compile_adaptive,
     operators.CteScan: sets.compile_cte_scan,
-    operators.ProjectSet: project_set.compile_project_set,
-    operators.NextValues: next_values.compile_next_values,
-    operators.Aggregate: groups.compile_aggregate,
     operators.Window: windows.compile_window,
     operators.EngineStep: engine.compile_engine_step,
-    operators.Sort: groups.compile_sort,
     operators.ReadPresent: scans.compile_read_present,
     operators.With: sets.compile_with,
     operators.LockRows: locks.compile_lock_rows,

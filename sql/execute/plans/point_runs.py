@@ -51,7 +51,7 @@ class PointRuns:
         write = compiled.write
         self._write_rows = steps.rows
         self._compiled, self._target, self._deletes = compiled, write.target, write.deletes
-        self._keys_of = access.key_finder()
+        self._keys_of = access.finder()
         self._filters = [compile_scalar(condition, positions_of(write.names)) for condition in access.residual]
         """The conditions that the keys do not decide."""
         self._counter = ScanCounter(write.table, [write.table.primary])

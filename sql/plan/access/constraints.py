@@ -80,6 +80,17 @@ class Items(msgspec.Struct, frozen=True):
         return self.array(row, parameters)
 
 
+class Compared(msgspec.Struct, frozen=True):
+    """The `Limit` of a comparison with a value."""
+
+    value: Value
+    is_inclusive: bool
+
+    def __call__(self, parameters: Sequence[Datum]) -> Bound:
+        """Return the bound."""
+        return Bound(self.value((), parameters), self.is_inclusive)
+
+
 def values_for(value: Value, parameters: Sequence[Datum]) -> Sequence[Datum]:
     """Return the value for these parameters; for an array each of its items."""
     found: Any = value((), parameters)
@@ -193,12 +204,7 @@ class ConstraintReader:
             if (pinning := self._among(subject, [operand])) is not None:
                 return pinning
         elif (position := self._position(subject)) is not None and (value := self._value(operand, position, only_equality=False)):
-            is_inclusive = operator in (Comparator.LE, Comparator.GE)
-
-            def limit(parameters: Sequence[Datum]) -> Bound:
-                return Bound(value((), parameters), is_inclusive)
-
-            is_lower = operator in (Comparator.GT, Comparator.GE)
+            limit, is_lower = Compared(value, operator in (Comparator.LE, Comparator.GE)), operator in (Comparator.GT, Comparator.GE)
             return Constraint(position, [operand], lower=limit if is_lower else None, upper=None if is_lower else limit)
         column = monotonic_column(subject)
         if column is None or column.name not in self.columns or not is_value(operand):

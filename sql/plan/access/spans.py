@@ -5,7 +5,8 @@
 
     a = 1 AND (b > $1 OR b = $1 AND c > $2)        two branches: a = 1 AND b > $1, and a = 1 AND b = $1 AND c > $2
 
-`key_access` reads the constraints of the conditions, once for each plan.  `KeyAccess.spans` computes the spans for given parameters.
+`key_access` reads the constraints of the conditions, once for each plan.  `KeyAccess.spans` computes the spans for given parameters,
+and `KeyAccess.finder` generates a function that does the same for a plan that runs often.
 
 Invariants:
 - The spans have all rows that satisfy the conjunction.  A row in them satisfies it if it satisfies the residual.
@@ -19,8 +20,9 @@ from __future__ import annotations  # each plan makes closures, which would eval
 import itertools
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from decimal import Decimal
-from functools import cached_property
+from functools import cached_property, partial
 from operator import attrgetter
 from typing import Any
 
@@ -28,18 +30,29 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.ir.evaluate import ScalarWriter, row_maker
+from dsdb.sql.ir.evaluate import ScalarWriter, leaf_of, row_maker
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Comparator, Comparison, InList, Or, Scalar, comparison, conjuncts_of, disjuncts_of
-from dsdb.sql.plan.access.constraints import NULL_VALUE, Conjunct, Constraint, ConstraintReader, Items, Value, fixed_value, values_for
+from dsdb.sql.plan.access.constraints import (
+    NULL_VALUE,
+    Compared,
+    Conjunct,
+    Constraint,
+    ConstraintReader,
+    Items,
+    Value,
+    fixed_value,
+    values_for,
+)
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column
 from dsdb.sql.ports.stages import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.key_codec import Bound
+from dsdb.storage.encoding import key_parts
+from dsdb.storage.encoding.key_codec import PRESENT, Bound, KeyCodec
 from dsdb.storage.errors import ValueRangeError
-from dsdb.storage.keys import Span, joined_spans, point_span
+from dsdb.storage.keys import Span, joined_spans, key_after, point_span, prefix_end
 from dsdb.storage.python_source import Source, tuple_of
 
 SPANS_MAX = 4_096
@@ -48,6 +61,8 @@ _DEPTH_MAX = 4
 """ORs inside the branches of others that are still divided into branches."""
 _SEARCHES_MAX = 64
 """Longest IN whose values each become a branch, because a search must find their bounds."""
+_WRITTEN_BRANCHES_MAX = 4
+"""Branches that a generated function has."""
 _lower_of, _upper_of = attrgetter("lower"), attrgetter("upper")
 
 
@@ -96,6 +111,11 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         return not self.branches and self.is_point and all(map(is_one_value, self.equal))
 
     @property
+    def has_one_span(self) -> bool:
+        """Whether it has one span at most."""
+        return not self.branches and all(map(is_one_value, self.equal)) and not self.is_scattered
+
+    @property
     def is_scattered(self) -> bool:
         """Whether the rows after the pinned columns lie in several buckets, each with an order of its own."""
         buckets = rows_of(self.table).buckets
@@ -133,11 +153,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
         Those of a skipped column's access end before that column.
         """
-        choices = [
-            [found for value in values for found in values_for(value, parameters) if found is not None or value is NULL_VALUE]
-            for values in self.equal[: self.skipped]
-        ]
-        return list(itertools.product(*choices))
+        return list(itertools.product(*[_choices(values, (), parameters) for values in self.equal[: self.skipped]]))
 
     def count_prefixes(self, parameters: Sequence[Datum]) -> int:
         """Return how many combinations there are at most, in all branches, without making them."""
@@ -179,13 +195,16 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         rows = rows_of(self.table)
         try:
             for branch in self.branches or [self]:
-                ends = list(itertools.zip_longest(*[[limit(parameters) for limit in side] for side in (branch.lower, branch.upper)]))
+                ends = branch._ends(parameters)
                 for prefix in branch.prefixes(parameters):
                     for start in rows.starts(prefix):
                         if not (span := branch._span(rows, start, prefix, ends)).is_empty:
                             yield rows.key_codec.encode_prefix(prefix[:merged], start) if merged else start, span
         except ValueRangeError as error:
-            raise self._error(error) from error
+            raise NumericOutOfRangeError(f'a value compared with the primary key of table "{self.table.name}": {error}') from error
+
+    def _ends(self, parameters: Sequence[Datum]) -> list[tuple[Bound | None, ...]]:
+        return list(itertools.zip_longest([limit(parameters) for limit in self.lower], [limit(parameters) for limit in self.upper]))
 
     def _span(self, rows: TableRows, start: bytes, prefix: tuple[Datum, ...], ends: Sequence[tuple[Bound | None, ...]]) -> Span:
         """Return the span of keys that begin with `start`, which ends before their columns.  ends: pairs of a lower and an upper bound."""
@@ -198,54 +217,77 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             span = span.clipped(other)
         return span
 
-    def span_finder(self) -> Callable[[Sequence[Datum]], Sequence[Span]] | None:
-        """Return a function that is quicker than `spans`, if there is one span at most."""
-        rows, is_plain = rows_of(self.table), all(is_one_value(values) and NULL_VALUE not in values for values in self.equal)
-        if not is_plain or self.is_point or self.branches or rows.buckets is not None or len(self.lower) > 1 or len(self.upper) > 1:
-            return None
-        codec, start, values_of = rows.key_codec, rows.prefix, row_maker([value for (value,) in self.equal])
-        (lower,), (upper,) = self.lower or (None,), self.upper or (None,)
-
-        def of_one_span(parameters: Sequence[Datum]) -> Sequence[Span]:
-            try:
-                low, high, prefix = lower and lower(parameters), upper and upper(parameters), values_of((), parameters)
-                if None in prefix:
-                    return ()
-                span = codec.span_between(prefix, low, high, start) if self.is_bounded else codec.span_of_prefix(prefix, start)
-            except ValueRangeError:
-                return self.spans(parameters)
-            return (span,) if span.start < span.end else ()
-
-        return of_one_span
-
-    def key_finder(self) -> Callable[[Sequence[Datum]], list[bytes]]:
-        """Return a function from parameters to the ascending keys of a point access.  It raises as `spans` does."""
-        rows = rows_of(self.table)
-        if not self.is_point or self.branches or rows.buckets is not None or self.has_array or not (self.is_single or len(self.equal) == 1):
-            return lambda parameters: [span.start for span in self.spans(parameters)]
-        source = Source("keys", "parameters")
-        source.line("keys = []")
-        writer, first = ScalarWriter(source), self.equal[0]
-        if len(first) == 1:
-            self.write_key(source, [writer.called(value) for (value,) in self.equal], "keys.append({})")
-        else:
-            with source.block(f"for value in {source.bind(row_maker(first), 'values')}((), parameters)"):
-                self.write_key(source, ["value"], "keys.append({})")
-        source.line("return keys" if len(first) == 1 else "return sorted({*keys})")
-        find: Callable[[Sequence[Datum]], list[bytes]] = source.function()
+    def finder(self) -> Callable[[Sequence[Datum]], Sequence[Any]]:
+        """Compile the function from parameters to the ascending keys of a point access, or else the spans.  It raises as `spans` does."""
+        source = Source("find", "parameters")
+        source.line(f"return {self.write_finder(ScalarWriter(source), 'parameters')}")
+        find: Callable[[Sequence[Datum]], Sequence[Any]] = source.function()
         return find
 
-    def write_key(self, source: Source, terms: Sequence[str], statement: str) -> None:
-        """Write a statement with the whole key for some values in place of {}.  It runs unless one is NULL.  The index has no buckets."""
-        rows = rows_of(self.table)
-        key = f"{source.bind(rows.key_codec.encode, 'encode')}({tuple_of(terms)}, {source.bind(rows.prefix, 'prefix')})"
-        with source.block(f"if {' and '.join([f'{term} is not None' for term in terms])}"):
-            source.line(f"try: {statement.format(key)}")
-            caught, raised = source.bind(ValueRangeError, "out_of_range"), source.bind(self._error, "error")
-            source.line(f"except {caught} as error: raise {raised}(error) from error")
+    def write_finder(self, writer: ScalarWriter, parameters: str) -> str:
+        """Write the body of `finder`, and return the variable with its result.  Like a codec, it leaves the uncommon cases to `spans`.
 
-    def _error(self, error: ValueRangeError) -> NumericOutOfRangeError:
-        return NumericOutOfRangeError(f'a value compared with the primary key of table "{self.table.name}": {error}')
+        parameters: the expression of all parameters, also of those that the writer has as `arguments`.
+        """
+        source, rows, boxes = writer.source, rows_of(self.table), self.branches or (self,)
+        defined = f"{source.bind(self._keys if self.is_point else self.spans, 'define')}({parameters})"
+        is_common = rows.buckets is None and type(rows.key_codec) is KeyCodec and len(boxes) <= _WRITTEN_BRANCHES_MAX
+        if not is_common or not all((box.equal or box.is_bounded) and NULL_VALUE not in itertools.chain(*box.equal) for box in boxes):
+            return source.assign(defined, "found")
+        found = source.assign("[]", "found")
+        with source.block("try"):
+            for box in boxes:
+                box._write_box(writer, parameters, found, is_point=self.is_point)
+        source.line(f"except {source.bind(key_parts.REFUSALS, 'refusals')}: {found} = {defined}")
+        if not self.has_one_span:
+            source.line(f"{found} = sorted({{*{found}}})" if self.is_point else f"{found} = {source.bind(joined_spans, 'join')}({found})")
+        return found
+
+    def _keys(self, parameters: Sequence[Datum]) -> list[bytes]:
+        return [span.start for span in self.spans(parameters)]
+
+    def _write_box(self, writer: ScalarWriter, parameters: str, found: str, *, is_point: bool) -> None:
+        """Write the code that adds the keys or spans of an access without branches to a list."""
+        source, rows, limits = writer.source, rows_of(self.table), (*self.lower, *self.upper)
+        bind, prefix = source.bind, source.bind(rows.prefix, "prefix")
+
+        def term(value: Value) -> str:
+            return source.assign(writer.called(value) if leaf_of(value) else f"{bind(value, 'evaluate')}((), {parameters})")
+
+        def key(*values: str) -> str:
+            return f"{prefix} + {rows.key_codec.term(values, bind)}"
+
+        compared = [each for each in limits if isinstance(each, Compared)]
+        is_compared = len(compared) == len(limits) and len(self.lower) < 2 and len(self.upper) < 2
+        ends = [term(each.value) for each in compared] if is_compared else [source.assign(f"{bind(self._ends, 'ends')}({parameters})")]
+        terms = [term(values[0]) if is_one_value(values) else source.local() for values in self.equal]
+        with ExitStack() as blocks:
+            for name, values in zip(terms, self.equal):
+                if not is_one_value(values):
+                    choices = partial(_choices, values) if Items in map(type, values) else row_maker(values)
+                    blocks.enter_context(source.block(f"for {name} in {bind(choices, 'values')}((), {parameters})"))
+            blocks.enter_context(source.block(f"if {' and '.join([f'{each} is not None' for each in (*terms, *ends)]) or 'True'}"))
+            if is_point:
+                source.line(f"{found}.append({key(*terms)})")
+                return
+            after = bind(key_after if len(terms) == len(rows.key_codec.columns) else prefix_end, "after")
+            if not self.is_bounded:
+                source.line(f"start = {key(*terms)}; end = {after}(start)")
+            elif is_compared:
+                present = f"{key(*terms)} + {PRESENT!r}"
+                sides = {False: present, True: f"{after}({present})"}
+                for at, (limit, end) in enumerate(zip(compared, ends)):
+                    is_end = (at >= len(self.lower)) != rows.key_codec.columns[len(terms)].descending
+                    sides[is_end] = f"{after}({key(*terms, end)})" if limit.is_inclusive == is_end else key(*terms, end)
+                source.line(f"start, end = {sides[False]}, {sides[True]}")
+            else:
+                source.line(f"start, end = {bind(partial(self._span, rows), 'span')}({prefix}, {tuple_of(terms)}, {ends[0]})")
+            source.line(f"if start < end: {found}.append({bind(partial(tuple.__new__, Span), 'span')}((start, end)))")
+
+
+def _choices(values: Sequence[Value], _: Sequence[Datum], parameters: Sequence[Datum]) -> list[Datum]:
+    """Return the values of a pinned column, without NULLs but that of IS NULL."""
+    return [found for value in values for found in values_for(value, parameters) if found is not None or value is NULL_VALUE]
 
 
 def is_one_value(values: Sequence[Value]) -> bool:

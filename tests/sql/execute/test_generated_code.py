@@ -135,7 +135,7 @@ def test_a_limit_keeps_later_partitions_and_lookups_from_failing(connection) -> 
 def test_explain_shows_the_code(connection) -> None:
     lines = [line for (line,) in connection.execute("EXPLAIN (CODE) SELECT v + 1 FROM n WHERE id = 1").fetchall()]
     assert "n_pkey" in lines[0]
-    assert {"async def collect(run, most):", "def loop(items, parameters):"} <= set(lines)
+    assert {"async def collect(run, wanted):", "def loop(items, parameters):"} <= set(lines)
     with pytest.raises(dsdb.Error, match="CODE requires FORMAT TEXT"):
         connection.execute("EXPLAIN (CODE, FORMAT JSON) SELECT 1")
 

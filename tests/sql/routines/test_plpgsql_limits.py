@@ -152,8 +152,8 @@ def test_calls_in_lockstep_that_poll_see_a_later_commit_and_can_be_cancelled(mon
                 else:
                     nursery.cancel_scope.cancel()
 
-    shared, answers = list[trio.Event](), batching._answers
-    monkeypatch.setattr(batching, "_answers", lambda asked, read: (len(asked) > 1 and shared[-1].set()) or answers(asked, read))
+    shared, answers = list[trio.Event](), batching.Lockstep._answers
+    monkeypatch.setattr(batching.Lockstep, "_answers", lambda *given: (len(given[-1]) > 1 and shared[-1].set()) or answers(*given))
     with_database(scenario)
 
 
