@@ -71,7 +71,7 @@ from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
-from dsdb.sql.routines.invoke import call_routine
+from dsdb.sql.routines.invoke import call_routine, call_together
 from dsdb.sql.session.context.catalog_moves import CatalogUsers
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
@@ -409,6 +409,7 @@ class NodeParts:
         planner = StatementPlanner(self._config.cache_bytes)
         self.services = services = StatementServices(
             call_routine=call_routine,
+            call_together=call_together,
             nested=NestedStatements(planner),
             effects=EFFECTS,
             run_job=lambda session, statement, job: self.executor.run_job(session, statement, job),

@@ -11,16 +11,18 @@ Invariants:
 """
 
 import math
-from collections.abc import Awaitable, Callable, Iterator, Sequence, Sized
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
+from itertools import chain, compress
 from operator import length_hint
 from typing import Any, ParamSpec, TypeVar, cast
 
 import trio
 
 from dsdb.sql.resources.stoppable_work import StoppableWork
+from dsdb.storage.arrays import ShapedArray
 
 VALUES_MAX = 256
 """Most parameters of a light statement."""
@@ -28,6 +30,8 @@ ITEMS_MAX = 1_000
 """Longest array that a light statement has as a parameter."""
 BYTES_MAX = 64 << 10
 """Largest value that a light statement has as a parameter, or reads."""
+NESTED_BYTES_MAX = 4 << 20
+"""All values within the arrays and rows of a light statement."""
 SYNCHRONOUS_CHARS_MAX = 1_024
 """Longer texts are parsed, planned and printed in a worker thread.  At worst a character takes some 40 µs."""
 THREADS = 2
@@ -37,7 +41,7 @@ LONG_WORK_S = 0.05
 THREADS_MAX = 6
 """Threads for each kind of work.  Each one slows the event loop, with which it shares the GIL."""
 
-_LENGTHS_MAX: dict[type, int] = {str: BYTES_MAX, bytes: BYTES_MAX, tuple: ITEMS_MAX, list: ITEMS_MAX}
+_NESTED = frozenset({tuple, list, ShapedArray})
 _is_heavy: ContextVar[bool] = ContextVar("is_heavy", default=False)
 _is_threadless: ContextVar[bool] = ContextVar("is_threadless", default=False)
 _threads: "trio.lowlevel.RunVar[dict[str, _Threads]]" = trio.lowlevel.RunVar("threads for heavy statements")
@@ -50,7 +54,20 @@ def are_heavy(values: Sequence[Any]) -> bool:
     """Tell whether a statement with these parameters is heavy."""
     if len(values) > VALUES_MAX:
         return True
-    return sum(map(length_hint, values)) > ITEMS_MAX and any(length_hint(each) > _LENGTHS_MAX.get(type(each), math.inf) for each in values)
+    if _NESTED.isdisjoint(map(type, values)):
+        return sum(map(length_hint, values)) > BYTES_MAX and max(map(length_hint, values)) > BYTES_MAX
+    return any(len(each) > ITEMS_MAX for each in values if type(each) in _NESTED) or has_long_items(values)
+
+
+def has_long_items(items: Iterable[Any]) -> bool:
+    """Tell whether some values, with those within them at any depth, include a large one, or are very large together."""
+    level, total = [*items], 0
+    while level:
+        lengths = [*map(length_hint, level)]
+        if (total := total + sum(lengths)) > NESTED_BYTES_MAX or max(lengths) > BYTES_MAX:
+            return True
+        level = [*chain(*compress(level, map(_NESTED.__contains__, map(type, level))))]
+    return False
 
 
 def are_short(values: Sequence[Any], text: str) -> bool:

@@ -7,7 +7,7 @@ Invariants:
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import ClassVar
+from typing import Any, ClassVar
 
 import msgspec
 
@@ -18,7 +18,7 @@ from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionTerminationError, SqlError
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
-from dsdb.sql.resources.worker_thread import are_heavy
+from dsdb.sql.resources.worker_thread import BYTES_MAX, ITEMS_MAX, has_long_items
 from dsdb.sql.routines.catalog_release import leave_catalog
 from dsdb.sql.routines.subtransactions import subtransaction
 from dsdb.sql.session.context.epochs import begin_epoch
@@ -31,7 +31,7 @@ from dsdb.sql.session.state.session_state import statement_values
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import ShapedArray
-from dsdb.storage.datum import Datum
+from dsdb.storage.datum import Datum, Kind
 
 NOTICES_MAX = 100_000
 """Notices of one statement.  They wait in memory until it ends; further ones are dropped."""
@@ -44,6 +44,7 @@ TURNS_WITH_CATALOG_MAX = 10_000
 INLINE_ITEMS_MAX = 20_000
 """Items of the arrays of an expression that is evaluated on the event loop.  Printing them takes some 10 ms."""
 ITEMS_PER_WORK = 20
+SHORT_VALUES_MAX = 8
 
 _TOO_MANY_NOTICES = Notice("the statement has sent too many notices, so further ones are dropped", "01000", "WARNING")
 
@@ -56,6 +57,8 @@ class Frame(msgspec.Struct, eq=False):
     call: RoutineCall
     trigger: TriggerEvent | None = None
     inputs: StatementInputs = NO_INPUTS
+    short_values: dict[int, object] = {}
+    """Cache of `has_short_items`, by the ids of the values."""
     work_max: ClassVar[int] = PAUSE_COST
     """The work that a loop may do before it calls `pause`."""
 
@@ -77,6 +80,13 @@ class Frame(msgspec.Struct, eq=False):
         stops: a query ends after the wanted rows, and has no effects for others.
         """
         return self.execution.services.nested.run(self, statement, parameters, wanted, stops)
+
+    def first_rows(self, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> Awaitable[tuple[Result, list[Any]]]:
+        """Run a query for several lists of parameters as one statement, while calls are in lockstep.  Raises SqlErrors, OutOfStepError.
+
+        Return a result without rows, and for each run a list that begins with its first row; None if it must run on its own.
+        """
+        return self.execution.services.nested.first_rows(self, statement, runs)
 
     async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
         """Compute further rows of an open query, as a statement of their own.  Raises SqlErrors."""
@@ -112,20 +122,38 @@ class Frame(msgspec.Struct, eq=False):
         """Return the type and the value of `SELECT expression`; None if it takes `run`: for a table, a call, or a large value."""
         try:
             known = self.scalar(statement, parameters)
-            if known.compute is None:
+            if known.compute is None or not self.are_light(parameters, known.type):
                 return None
-            values = known.values(parameters, self.statement_values())
-            return None if are_heavy(values) and not self.takes_heavy(values) else (known.type, known.compute((), values))
+            return known.type, known.compute((), known.values(parameters, self.statement_values()))
         except SqlError as error:
             error.position = None
             raise
 
-    def takes_heavy(self, values: Sequence[Datum]) -> bool:
-        """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
-        items = sum([len(value) for value in values if isinstance(value, tuple | ShapedArray)])
-        if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if not isinstance(value, tuple | ShapedArray)]):
-            return False
+    def are_light(self, parameters: Sequence[Parameter], result: SqlType) -> bool:
+        """Tell whether the event loop may evaluate an expression, and count its work.  A thread would slow loops over arrays."""
+        items = 0
+        for each in parameters:
+            if isinstance(value := each.value, str | bytes):
+                if len(value) > BYTES_MAX:
+                    return False
+            elif isinstance(value, tuple | ShapedArray):
+                items += len(value)
+                # An expression that adds to a long array only moves the items, and looking at them would take far longer.
+                is_looked_at = may_have_long_items(each.type) and (len(value) <= ITEMS_MAX or each.type != result)
+                if items > INLINE_ITEMS_MAX or (is_looked_at and not self.has_short_items(value)):
+                    return False
         self.execution.attempt.work += items // ITEMS_PER_WORK
+        return True
+
+    def has_short_items(self, value: Any) -> bool:
+        """Tell whether the values within an array or a row, which may be NULL, are short.  A loop looks at the same one only once."""
+        known = self.short_values
+        if value and id(value) not in known:
+            if has_long_items(value):
+                return False
+            if len(known) >= SHORT_VALUES_MAX:
+                known.clear()
+            known[id(value)] = value
         return True
 
     async def evaluate(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum]:
@@ -206,6 +234,11 @@ class Frame(msgspec.Struct, eq=False):
             await pace.pause()
         if nesting.turns >= TURNS_WITH_CATALOG_MAX and not nesting.has_left_catalog:
             await leave_catalog(self.execution.root, nesting)
+
+
+def may_have_long_items(type_: SqlType) -> bool:
+    """Tell whether a type is a row, or an array of values that can be large."""
+    return type_.kind is Kind.ROW or (type_.element is not None and type_.element.kind in (Kind.TEXT, Kind.BYTES, Kind.ROW))
 
 
 def no_query(result: Result) -> SqlError:

@@ -15,6 +15,7 @@ from dsdb.sql.errors import StatementTooComplexError
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.languages import Body, language_named
 from dsdb.sql.routines.security import own_settings
+from dsdb.sql.routines.sql_bodies import SqlBody
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
@@ -65,6 +66,14 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
         nesting.depth -= 1
         nesting.atomic -= is_atomic
         nesting.trigger_depth -= is_trigger
+
+
+async def call_together(execution: Execution, call: RoutineCall, rows: Sequence[Sequence[Datum]]) -> Sequence[Sequence[Any]]:
+    """Make calls of a function in SQL that are in lockstep.  For each, return its result alone, or nothing if it must run on its own."""
+    body, nesting = _compiled(execution, call, None), execution.attempt.nesting
+    if not isinstance(body, SqlBody) or nesting is None or nesting.reader is None or nesting.depth >= DEPTH_MAX:
+        return [()] * len(rows)
+    return await body.run_together(Frame(execution, nesting, call), rows)
 
 
 def _compiled(execution: Execution, call: RoutineCall, trigger: TriggerEvent | None) -> Body:

@@ -50,6 +50,15 @@ def _steps(call: RoutineCall) -> list[_Step]:
     return steps
 
 
+def _parameters(inputs: Sequence[InputName], calls: Sequence[Sequence[Any]]) -> list[Sequence[Parameter]]:
+    """Return the parameters of a statement for the arguments of each of some calls."""
+    columns = [
+        [Parameter(type_, each[place] if field is None or each[place] is None else each[place][field]) for each in calls]
+        for place, field, type_ in inputs
+    ]
+    return [*zip(*columns)] or [()] * len(calls)
+
+
 def _context(routine: RoutineDescriptor) -> str:
     return f'SQL function "{routine.name}"'
 
@@ -79,11 +88,7 @@ class SqlBody:
         is_whole = call.routine.is_procedure or call.routine.returns_set
         try:
             for number, (statement, inputs, is_expression) in enumerate(self._steps, start=1):
-                parameters = [
-                    Parameter(type_, arguments[place] if field is None or arguments[place] is None else arguments[place][field])
-                    for place, field, type_ in inputs
-                ]
-                is_last = number == len(self._steps)
+                [parameters], is_last = _parameters(inputs, [arguments]), number == len(self._steps)
                 if not is_last or call.result == VOID:
                     await frame.run(statement, parameters, 1 if is_last and statement.is_query and not is_whole else ALL)
                 elif call.routine.returns_set:
@@ -98,6 +103,15 @@ class SqlBody:
             error.add_context(f"{_context(call.routine)} statement {number}")
             raise
         return [] if call.routine.returns_set else None
+
+    async def run_together(self, frame: Frame, calls: Sequence[Sequence[Any]]) -> Sequence[Sequence[Any]]:
+        """See `call_together`.  An error needs no context, because the calls then run one after another."""
+        if len(self._steps) != 1 or self._call.result == VOID:
+            return [()] * len(calls)
+        result, found = await frame.first_rows(self._steps[0].statement, _parameters(self._steps[0].inputs, calls))
+        result.rows = [*map(_FIRST, filter(None, found))]
+        values = iter(await self._values(frame, result, ALL))
+        return [() if rows is None else (next(values) if rows else None,) for rows in found]
 
     async def _values(self, frame: Frame, result: Result, wanted: int) -> Sequence[Any]:
         """Convert the first rows of the last statement to values of the routine's result."""

@@ -25,7 +25,7 @@ from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
 from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
-from dsdb.sql.routines.invoke import call_routine
+from dsdb.sql.routines.invoke import call_routine, call_together
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.sequences.issuer import SequenceIssuer
 from dsdb.sql.session.context.catalog_moves import CatalogUsers
@@ -73,6 +73,7 @@ class LocalDatabase:
         planner = StatementPlanner()
         self.services = StatementServices(
             call_routine=call_routine,
+            call_together=call_together,
             nested=NestedStatements(planner),
             effects=EFFECTS,
             run_job=lambda *job: self.executor.run_job(*job),

@@ -2,6 +2,7 @@
 
 Nobody knows beforehand whether a body only reads.  So the calls begin on trial.  If one fails, or is about to do more than a plain query,
 all are dropped, and the rows go one after another.  The dropped calls have had no effects.
+The calls of a function whose body is one query also share their nested statement (`together`).
 
 Invariants:
 - The consumer gets the rows one at a time, and a result only if no nested statement or long loop has run since it was computed.
@@ -11,13 +12,14 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
+from itertools import repeat
 from typing import Any
 
 import msgspec
 
-from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
+from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineCall
 from dsdb.sql.errors import SqlError, is_catchable
-from dsdb.sql.execute.operators.batching import RUNS_MAX, Lockstep
+from dsdb.sql.execute.operators.batching import RUNS_MAX, Answer, Lockstep
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.properties import is_awaited
@@ -93,7 +95,7 @@ class CallsAhead(msgspec.Struct, eq=False):
         nesting.reader, nesting.steps_max = _CallReader(session, nesting, lockstep), nesting.steps + STEPS_PER_CALL_MAX * len(rows)
         try:
             with in_formats(session.settings.formats), txn.nested_statement() if is_volatile else nullcontext():
-                found = await lockstep.drive([*map(self._call, rows)])
+                found = await lockstep.drive([*map(self._call, rows, repeat(lockstep.shared_run()))])
         except (OutOfStepError, TableChangedError, SqlError) as error:
             if isinstance(error, SqlError) and not is_catchable(error):
                 raise
@@ -105,11 +107,18 @@ class CallsAhead(msgspec.Struct, eq=False):
         self.steps, self.turns = nesting.steps, nesting.turns
         return found
 
-    async def _call(self, row: Row) -> Any:
-        found = await self.calls.evaluate(row, self.run)
+    async def _call(self, row: Row, run: Run) -> Any:
+        found = await self.calls.evaluate(row, run)
         if is_statement_heavy():
             raise OutOfStepError  # the memory of large results counts only when the consumer has them
         return found
+
+
+def together(call: RoutineCall) -> Answer | None:
+    """Return what answers the calls of a function that are in lockstep, as `call_together` does; None if each must run alone."""
+    if call.routine.language != "sql" or call.routine.returns_set:
+        return None
+    return lambda rows, run: run.execution.services.call_together(run.execution, call, rows)
 
 
 class _CallReader:

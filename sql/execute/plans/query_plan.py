@@ -7,9 +7,10 @@ Invariants:
 - A run takes only a tree whose assumptions about the parameters hold.  Another is planned beside it.
 """
 
-from collections.abc import AsyncGenerator, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from contextlib import aclosing
-from functools import cached_property
+from functools import cached_property, partial
+from operator import call
 from typing import Any, TypeAlias
 
 import pyarrow as pa
@@ -20,6 +21,7 @@ from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
 from dsdb.sql.execute.engine_queries.select import batches_of
+from dsdb.sql.execute.operators.batching import Lockstep
 from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
@@ -44,6 +46,7 @@ from dsdb.sql.session.state.result import Result
 from dsdb.sql.statistics.source import GrowthWatch
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row
+from dsdb.storage.datum import Datum
 
 LIMITED_ROWS_MAX = 2
 """A routine that wants at most this many rows of a query gets a plan with a LIMIT."""
@@ -82,6 +85,17 @@ class CompiledTree:
         self.short = compile_operator.rows(root) if is_short else None
         """Returns a result that never needs to wait in a file: one row, or the rows of RETURNING, which its write holds anyway."""
         self.by_rows = compile_operator(root) if self.in_engine is None and not is_short else None
+
+    @cached_property
+    def rows(self) -> Callable[[Run], Coroutine[Any, Any, list[Row] | None]]:
+        """Returns all rows; None if the engine must run the query."""
+
+        async def in_engine(run: Run) -> None:
+            return None
+
+        if self.trials is not None or self.in_engine is not None:
+            return in_engine if self.trials is None else self.trials.rows
+        return partial(self.short, wanted=ALL) if self.short is not None else partial(collect, self.whole)
 
     @cached_property
     def whole(self) -> Producer:
@@ -214,13 +228,30 @@ class QueryPlan:
             await self.fetch_values(execution)
         tree = self._known_tree(execution) or await self.tree(execution)
         if not tree.root.estimate.is_single:
-            if count not in self._limited and count <= LIMITED_ROWS_MAX and (limited := with_limit(self.query, count)) is not None:
-                self._limited[count] = QueryPlan(limited)
-            if count in self._limited:
-                return await self._limited[count]._result(execution, is_statement=True)
+            if (limited := self._with_limit(count)) is not None:
+                return await limited._result(execution, is_statement=True)
             if self.has_effects:
                 return self._of_rows(await collect(tree.whole, begin_run(execution), count))
         return await self._result(execution, tree, is_statement=True)
+
+    def _with_limit(self, count: int) -> "QueryPlan | None":
+        if count not in self._limited and count <= LIMITED_ROWS_MAX and (limited := with_limit(self.query, count)) is not None:
+            self._limited[count] = QueryPlan(limited)
+        return self._limited.get(count)
+
+    async def first_rows_of_each(self, execution: Execution, runs: Sequence[Sequence[Datum]]) -> list[list[Row] | None]:
+        """Run a query without effects for several lists of parameters in lockstep, as far as their first rows.  None: it takes more."""
+        if self._needs_values or self._makes_long_values:
+            return [None] * len(runs)
+        tree = await self.tree(execution)
+        if not tree.root.estimate.is_single and (limited := self._with_limit(1)) is not None:
+            return await limited.first_rows_of_each(execution, runs)
+        lockstep, functions = Lockstep(begin := begin_run(execution)), []
+        for execution.parameters in runs:
+            tree = self._known_tree(execution) or await self.tree(execution) if tree.assumptions.observed else tree
+            functions.append(tree.rows)
+        own = [Run(execution, values, lockstep, begin.meter) for values in runs]
+        return await lockstep.drive([*map(call, functions, own)])
 
     async def first_part(self, execution: Execution, count: int) -> Result:
         """Run it for a reader that takes `count` rows first.  The result has all rows, or the first ones and the `rest`."""

@@ -33,7 +33,7 @@ from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, Scalar
 from dsdb.sql.resources.worker_thread import BYTES_MAX, ITEMS_MAX
-from dsdb.sql.routines.frame import STEP_WORK, Frame
+from dsdb.sql.routines.frame import STEP_WORK, Frame, may_have_long_items
 from dsdb.sql.routines.plpgsql.activation import Activation, Jump
 from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.variables import converted, place_of
@@ -203,6 +203,7 @@ class PieceWriter:
         tests = [f"(seen == nesting.steps or run.frame.context() == {source.bind(frame.context(), 'context')} and (seen := nesting.steps))"]
         tests += [f"t[{slot}] == {source.bind(types[slot], 'type')}" for slot in flexible]
         tests += [f"len({read} or ()) <= {most}" for read, (given, _) in zip(reads, places) if (most := LENGTHS_MAX.get(given.kind))]
+        tests += [f"run.frame.has_short_items({read})" for read, (given, _) in zip(reads, places) if may_have_long_items(given)]
         with source.block(f"if {' and '.join(tests)}"):
             if not all(map(_is_quick, nodes)):
                 source.line(f"pace.work += {STEP_WORK}")

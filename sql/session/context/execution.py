@@ -325,6 +325,9 @@ class NestedRunner(Protocol[F]):
     async def run(self, frame: F, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
         """See `Frame.run`."""
 
+    async def first_rows(self, frame: F, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> tuple[Result, list[Any]]:
+        """See `Frame.first_rows`."""
+
     async def within_statement(self, frame: F, work: Callable[[Execution], Awaitable[None]]) -> None:
         """See `Frame.within_statement`."""
 
@@ -362,6 +365,8 @@ class StatementServices(Services):
     """The services of a node, with those that take an `Execution`."""
 
     call_routine: RoutineCaller
+    call_together: Callable[[Execution, RoutineCall, Sequence[Sequence[Datum]]], Awaitable[Sequence[Sequence[Any]]]]
+    """See `dsdb.sql.routines.invoke`."""
     nested: NestedRunner[Any]
     effects: Mapping[str, Callable[..., Awaitable[Any]]]
     """The built-in functions with effects, by name.  Each takes the execution and the values of its arguments."""

@@ -41,7 +41,7 @@ from dsdb.sql.session.state.result import Notice, Parameter, Result, type_of_par
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 from dsdb.storage.datum import Datum
 
@@ -194,7 +194,7 @@ class _Frame(Frame):
     ) -> AsyncGenerator[Result, None]:
         yield await self.run(statement, parameters)
 
-    def takes_heavy(self, values: Sequence[Datum]) -> bool:
+    def are_light(self, parameters: Sequence[Parameter], result: SqlType) -> bool:
         return True
 
     def context(self) -> None:

@@ -14,6 +14,8 @@ Invariants:
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, nullcontext
 from functools import cache
+from itertools import repeat
+from typing import Any
 
 import pyarrow as pa
 
@@ -112,6 +114,22 @@ class NestedStatements:
                     rows.take(part)
             result.rows = rows
         return result
+
+    async def first_rows(self, frame: Frame, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> tuple[Result, list[Any]]:
+        """See `Frame.first_rows`."""
+        found: list[Any] = [None] * len(runs)
+
+        async def run(plan: Plan, execution: Execution) -> Result:
+            assert type(plan) is QueryPlan, "only a plain read runs in lockstep"
+            cached = self._planner.known_plan(execution.session, statement.parsed, runs[0], execution.catalog)
+            if cached is not None and cached.plan is plan and not is_statement_heavy():
+                values = [*map(cached.values, runs, repeat(statement_values(execution.session)))]
+                if not (cached.may_be_heavy and any(map(are_heavy, values))):
+                    execution.reader = None
+                    found[:] = await plan.first_rows_of_each(execution, values)
+            return Result("SELECT", columns=plan.columns)
+
+        return (await self._run(frame, statement.parsed, runs[0], run))[0], found
 
     async def parts(
         self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_loop: bool

@@ -9,7 +9,7 @@ import dsdb
 from dsdb.env import Address
 from dsdb.node.embedded import open_embedded
 from dsdb.sql.execute.operators import calls_ahead
-from dsdb.sql.execute.operators.batching import in_lockstep
+from dsdb.sql.execute.operators.batching import Lockstep
 from dsdb.sql.execute.operators.calls_ahead import CallsAhead
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.statements import planning
@@ -114,19 +114,19 @@ def test_a_call_sees_what_was_committed_during_earlier_waits(plant, monkeypatch)
 
 def test_a_call_that_waits_for_a_table_lock_sees_the_writes_of_its_holder(monkeypatch):
     async def body(hosts):
-        async def lock_first(coroutines, run):
-            await run.reader.read_timestamp()
+        async def lock_first(lockstep, coroutines):
+            await lockstep._run.reader.read_timestamp()
             await writer.all(f"BEGIN; LOCK u; {COUNT}")
             nursery.start_soon(writer.all, "SELECT pg_sleep(1); COMMIT")
             monkeypatch.undo()
-            return await in_lockstep(coroutines, run)
+            return await lockstep.drive(coroutines)
 
         reader, writer = await two_sessions(hosts)
         await reader.run(
             "CREATE FUNCTION later(k int) RETURNS int LANGUAGE plpgsql AS "
             "'BEGIN PERFORM FROM r WHERE id = k; IF k = 1 THEN RETURN 1; END IF; RETURN (SELECT n FROM u WHERE id = 1); END'"
         )
-        monkeypatch.setattr(calls_ahead, "in_lockstep", lock_first)
+        monkeypatch.setattr(Lockstep, "drive", lock_first)
         async with trio.open_nursery() as nursery:
             await reader.run("BEGIN")
             assert await reader.run("SELECT later(id) FROM r") == [(1,)] * ROWS
