@@ -1,10 +1,11 @@
-"""Cheap sleeps for the periodic tasks of a node.
+"""Cheap sleeps for the periodic tasks of a node, and cheap waits with a time limit.
 
 Waking an idle process costs several times as much as the check that such a task makes, so their timers end at common moments, the beats.
 """
 
 import trio
 
+from dsdb.env.pending import Pending
 from dsdb.env.poller import current_poller
 
 BEAT_S = 0.25
@@ -29,5 +30,21 @@ async def sleep(seconds: float) -> None:
 
 async def sleep_until(deadline: float) -> None:
     """Sleep as `trio.sleep_until` does.  A timer of the poller needs no cancel scope and no exception."""
-    poller = current_poller()
-    await (trio.sleep_until(deadline) if poller is None else poller.timer(deadline).wait())
+    if (poller := current_poller()) is None:
+        await trio.sleep_until(deadline)
+    else:
+        timer: Pending[None] = Pending()
+        poller.settle_at(deadline, timer)
+        await timer.wait()
+
+
+async def wait_at_most(seconds: float, signal: Pending[None]) -> None:
+    """Wait until a Pending is settled, but only for a short time.  It is of no use afterwards.  Other tasks always get to run."""
+    if signal.is_settled:
+        await trio.lowlevel.checkpoint()
+    elif (poller := current_poller()) is None:
+        with trio.move_on_after(seconds):
+            await signal.wait()
+    else:
+        poller.settle_at(trio.current_time() + seconds, signal)
+        await signal.wait()

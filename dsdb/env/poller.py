@@ -189,11 +189,9 @@ class Poller:
         while self._sends:
             self._sends.popleft()()
 
-    def timer(self, deadline: float) -> Pending[None]:
-        """Return a Pending that is settled at a time of trio's clock.  A timer cannot be removed, so use it for short times only."""
-        timer: Pending[None] = Pending()
-        heapq.heappush(self._timers, (deadline, next(self._timer_numbers), timer))
-        return timer
+    def settle_at(self, deadline: float, signal: Pending[None]) -> None:
+        """Settle a Pending at a time of trio's clock.  It may be kept until then, so use this for short times only."""
+        heapq.heappush(self._timers, (deadline, next(self._timer_numbers), signal))
 
     def poll(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
         """Wait as `epoll.poll` does.  Handle the events of watched sockets until trio has work, and return the other events."""
@@ -237,7 +235,7 @@ class Poller:
             if postponed:
                 self._continue_sessions()
             if (time := self._now()) >= timers[0][0]:
-                while timers[0][0] <= time:
+                while timers[0][0] <= time or timers[0][2].is_settled:
                     heapq.heappop(timers)[2].settle(None)
                 self._finish_turn()
                 time = self._now()

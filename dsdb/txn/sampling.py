@@ -98,7 +98,7 @@ class TxnSampler:
             self._open = self._chance.sample(self._open, SAMPLES_MAX // 2)
             for kept, _, _ in self._open:
                 kept.weight *= 2
-        self.countdown = self._chance.randrange(1, 2 * self._gap)
+        self.countdown = 1 + int(self._chance.random() * (2 * self._gap - 1))
         sample = TxnSample(self._gap, is_retry=is_retry)
         self._open.append((sample, -1, 0.0))
         return sample

@@ -10,6 +10,7 @@ import trio
 import trio.testing
 
 from dsdb.env import Address, TcpNetwork, TcpStream, beats
+from dsdb.env.pending import Pending
 from dsdb.env.poller import RECEIVE_BYTES, current_poller, install_poller
 from dsdb.rpc.send_queue import SendQueue
 
@@ -243,6 +244,18 @@ def test_sleeps_never_end_early_and_can_be_cancelled():
         for seconds in (0, 0.01, 0.03):
             await sleep(seconds)
         assert ended == [0, 0.01, 0.03]
+
+    run(body)
+
+
+def test_a_limited_wait_ends_at_its_signal_or_its_time_and_its_timer_is_dropped():
+    async def body(near, far, nursery):
+        signal, began = Pending(), trio.current_time()
+        current_poller().call_soon(lambda: signal.settle(None))
+        await beats.wait_at_most(3600, signal)
+        await beats.wait_at_most(0.01, Pending())
+        assert trio.current_time() >= began + 0.01
+        assert len(current_poller()._timers) == 1
 
     run(body)
 

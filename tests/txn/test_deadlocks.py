@@ -133,3 +133,21 @@ def test_a_busy_queue_costs_few_messages() -> None:
         assert nodes.calls <= 60
 
     on_nodes(body)
+
+
+def test_a_queue_that_moves_is_no_longer_searched_until_its_holder_is_stuck() -> None:
+    async def body(nodes: Nodes) -> None:
+        holder = 1
+        waiter, graph = attempt(999), nodes.graphs[NodeId(1)]
+        with graph.waiting(waiter, Timestamp(999), "tuple", lambda: Blockers((attempt(holder),)), lambda: nodes.victims.append(waiter)):
+            while holder < 300:
+                await trio.sleep(0.01)
+                holder += 1
+                with nodes.wait(1, attempt(1000), 1000, attempt(holder)):
+                    pass
+            assert nodes.calls <= 12
+            with nodes.wait(2, attempt(holder), holder, waiter):
+                await trio.sleep(0.05)
+                assert nodes.victims == [waiter]
+
+    on_nodes(body)

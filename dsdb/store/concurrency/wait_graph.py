@@ -86,9 +86,9 @@ class WaitGraph:
     def __len__(self) -> int:
         return len(self._waits)
 
-    def waiters(self) -> set[Party]:
-        """Return the parties that wait here."""
-        return set(self._numbers_of)
+    def edges(self) -> set[tuple[Party, Party]]:
+        """Return the parties that wait here, each with each of its blockers."""
+        return {(wait.waiter, blocker) for wait in self._waits.values() for blocker in wait.look().parties}
 
     @contextmanager
     def waiting(

@@ -24,6 +24,8 @@ from typing import Any, TypeAlias
 import trio
 from msgspec.structs import replace
 
+from dsdb.env import beats
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import KvError, LockNotAvailable, Unavailable
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import PrewriteRequest, Pusher, Rank, StageRequest
@@ -195,7 +197,7 @@ class LockRequestServer:
                 locks.let_pass(claim, clock.now())
             else:
                 is_victim = True
-            changed.set()
+            changed.settle(None)
 
         while claim.state is ClaimState.WAITING:
             if (newer := _newer(replica, claim.keys, newer_than)) is not None:
@@ -207,11 +209,11 @@ class LockRequestServer:
                 if self._timestamp_failed_at is not None and self._timestamp_failed_at >= began - self._context.config.timestamp_wait_s:
                     raise KvError(Unavailable("no timestamp from the oracle, for which the holders of the lock wait as well"))
                 raise KvError(LockNotAvailable(claim.key))
-            changed = trio.Event()
-            claim.on_change = changed.set
+            changed: Pending[None] = Pending()
+            claim.on_change = partial(changed.settle, None)
             known = self._context.waits.waiting(claim.attempt, claim.rank[0], "tuple", partial(locks.blockers, claim), interrupt)
-            with nullcontext() if is_brief else known, trio.move_on_after(min(left_s, LOOK_S)):
-                await changed.wait()
+            with nullcontext() if is_brief else known:
+                await beats.wait_at_most(min(left_s, LOOK_S), changed)
             if claim.state is ClaimState.WAITING:
                 locks.expire(claim.key, clock.now())
         if claim.state is ClaimState.REFUSED:

@@ -3,7 +3,7 @@
     a wait has begun ─▶ pause ─▶ ask all nodes for their waits ─ a cycle? ─▶ ask again ─▶ keep what both answers have ─▶ interrupt victims
 
 The pause is short while searches find deadlocks, and grows while they find none, so that a queue for a busy row costs few messages.
-A node searches only if a waiter has stayed for the whole pause, as each in a deadlock does.
+A node searches only if a waiter has had the same blocker for the whole pause, as each in a deadlock has.  In a queue that moves, none has.
 
 Invariants:
 - A victim was in a deadlock.  Nodes answer at different times, so one round may show a cycle that never existed; but waits that are in
@@ -17,6 +17,8 @@ from contextlib import suppress
 import msgspec
 import trio
 
+from dsdb.env import beats
+from dsdb.env.pending import Pending
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
 from dsdb.sql.ports.transactions import PortError
@@ -74,22 +76,22 @@ class DeadlockDetector:
         self._peers = peers
         self._nodes = nodes
         self._sessions = sessions
-        self._has_new_waits = trio.Event()
-        graph.on_wait = lambda: self._has_new_waits.set()
+        self._has_new_waits: Pending[None] = Pending()
+        graph.on_wait = lambda: self._has_new_waits.settle(None)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Search for deadlocks, until cancelled."""
         task_status.started()
         pause_s, deadlocks = PAUSE_MIN_S, 0
         while True:
-            with trio.move_on_after(REPEAT_S if len(self._graph) else float("inf")):
-                await self._has_new_waits.wait()
-            waiters = self._graph.waiters()
-            await trio.sleep(max(pause_s, PAUSE_NODE_MIN_S * len(list(self._nodes()))))
-            self._has_new_waits = trio.Event()
-            if waiters.isdisjoint(self._graph.waiters()):
+            if not self._has_new_waits.is_settled:
+                await (beats.wait_at_most(REPEAT_S, self._has_new_waits) if len(self._graph) else self._has_new_waits.wait())
+            edges = self._graph.edges()
+            await beats.sleep(max(pause_s, PAUSE_NODE_MIN_S * len(list(self._nodes()))))
+            self._has_new_waits = Pending()
+            if edges.isdisjoint(self._graph.edges()):
                 if len(self._graph):
-                    self._has_new_waits.set()
+                    self._has_new_waits.settle(None)
             else:
                 nodes, began = self._reachable_nodes(), trio.current_time()
                 is_found = await self._search(nodes) or deadlocks != self._graph.deadlocks
