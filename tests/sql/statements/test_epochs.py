@@ -3,6 +3,7 @@
 import itertools
 import random
 from contextlib import closing, suppress
+from pathlib import Path
 
 import pytest
 import trio
@@ -10,6 +11,7 @@ import trio
 from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.errors import SqlError
+from dsdb.sql.routines.frame import Frame
 from dsdb.sql.session.state.epoch import NO_EPOCH, NodeEpochs
 from dsdb.sql.session.state.result import Parameter, as_batches
 from dsdb.sql.session.state.session_state import SessionState
@@ -22,6 +24,7 @@ from tests.seeds import seeds
 from tests.sim.advisory_sessions import open_session
 from tests.sql.conformance import LocalDatabase
 from tests.sql.locks.test_advisory_locks import state_of, two_nodes
+from tests.sql.test_statement_scripts import replayed
 
 TABLES = """SET isolation_mode = strict; CREATE SCHEMA other; GRANT USAGE ON SCHEMA other TO ann;
     CREATE TABLE t (id INT PRIMARY KEY, v TEXT, n INT); INSERT INTO t VALUES (1, 'one', 0), (2, 'two', 0), (10, '', 0), (11, '', 0);
@@ -191,3 +194,39 @@ def test_new_statistics_reach_a_cached_tree_by_the_epoch(ends_epochs):
         if not ends_epochs:
             database.services.statistics.on_change = lambda: None
         trio.run(main)
+
+
+@pytest.mark.parametrize("ends_epochs", [True, False])
+@pytest.mark.parametrize(
+    ("query", "change"),
+    [
+        ("SELECT random()", "SELECT setseed(0.5)"),
+        ("SELECT outer_value()", "SET search_path = s, public"),
+    ],
+)
+def test_a_change_of_the_session_reaches_statements_and_routines_by_the_epoch(query, change, ends_epochs, monkeypatch):
+    async def main():
+        await database.found()
+        used, fresh = SessionState(), SessionState()
+        await database.run(
+            SessionState(),
+            """CREATE SCHEMA s;
+            CREATE FUNCTION inner_value() RETURNS int RETURN 1; CREATE FUNCTION s.inner_value() RETURNS int RETURN 2;
+            CREATE FUNCTION outer_value() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN inner_value(); END'""",
+        )
+        await database.run(fresh, change)
+        expected = await database.run(fresh, query)
+        await database.run(used, f"{query}; {query}")
+        if not ends_epochs:
+            settings_end_no_epoch(monkeypatch)
+        await database.run(used, change)
+        assert ((await database.run(used, query))[0][1] == expected[0][1]) == ends_epochs
+
+    with closing(LocalDatabase()) as database:
+        trio.run(main)
+
+
+def test_routines_that_ignore_the_epoch_are_found(monkeypatch):
+    text = (Path(__file__).parents[1] / "scripts" / "plpgsql_loops_follow_changes.sql").read_text()
+    monkeypatch.setattr(Frame, "context", lambda _: "the same for ever")
+    assert trio.run(replayed, text) != text
