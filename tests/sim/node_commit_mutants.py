@@ -12,6 +12,8 @@ from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.requests import lock_request_server
 from dsdb.store.requests.node_commits import _Commit
+from dsdb.store.snapshots.receiver import SnapshotReceiver
+from dsdb.store.state.open_intents import OpenIntents
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
 from dsdb.txn import node_commit
 from dsdb.txn.node_commit import NodeCommit
@@ -77,7 +79,46 @@ def locked_reads_move_without_a_refresh(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(lock_request_server, "refresh", lambda *_: None)
 
 
+def kept_intents_outlive_their_resolution(patch: pytest.MonkeyPatch) -> None:
+    """A replica keeps its copy of an intent in memory after it has resolved the intent."""
+    drop = OpenIntents.drop
+
+    def keeping(self: OpenIntents, *keys: bytes) -> None:
+        kept = dict(self.kept)
+        drop(self, *keys)
+        self.kept |= kept
+
+    patch.setattr(OpenIntents, "drop", keeping)
+
+
+def kept_intents_stay_left_of_a_split(patch: pytest.MonkeyPatch) -> None:
+    """The left side of a split keeps its copies of the right side's intents, and would use them after a merge."""
+    hand_over = OpenIntents.hand_over
+
+    def keeping(self: OpenIntents, start: bytes) -> OpenIntents:
+        kept, moved = dict(self.kept), hand_over(self, start)
+        self.kept |= kept
+        return moved
+
+    patch.setattr(OpenIntents, "hand_over", keeping)
+
+
+def kept_intents_outlive_raft_snapshots(patch: pytest.MonkeyPatch) -> None:
+    """A replica keeps its copies of intents when a Raft snapshot replaces its rows."""
+    finish = SnapshotReceiver._finish
+
+    def keeping(self: SnapshotReceiver, replica: Any, incoming: Any) -> None:
+        kept = replica.machine.intents.kept
+        finish(self, replica, incoming)
+        replica.machine.intents.kept = kept
+
+    patch.setattr(SnapshotReceiver, "_finish", keeping)
+
+
 MUTANTS = (
+    Mutant(kept_intents_outlive_their_resolution, ("gather",), ("lists", "bank"), seconds=12.0),
+    Mutant(kept_intents_stay_left_of_a_split, ("splits",), ("lists", "bank"), seconds=12.0),
+    Mutant(kept_intents_outlive_raft_snapshots, ("snapshots",), ("lists", "bank"), seconds=20.0),
     Mutant(locked_reads_move_without_a_refresh, ("gather",), ("levels", "lists"), seconds=12.0),
     Mutant(nodes_ignore_checks, ("gather",), ("lists", "bank"), seconds=12.0),
     Mutant(nodes_choose_beside_other_checks, ("storm", "splits"), ("lists", "lists"), seconds=12.0),

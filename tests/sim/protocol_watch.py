@@ -12,6 +12,7 @@ Invariants:
 import math
 from collections import Counter
 from contextlib import suppress
+from itertools import islice
 from typing import Any
 
 from msgspec.structs import replace
@@ -20,6 +21,7 @@ from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
 from dsdb.kv.ids import RangeId
 from dsdb.oracle import Issuer
 from dsdb.raft.messages import ReplicaId
+from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.row_cache import RowCache
@@ -136,9 +138,10 @@ class Watch:
         hooks.wrap(receiver, "put_staged", self._put_staged)
 
     def look(self) -> None:
-        """Check voters, row caches, and that no replica waits for ever for ticks, now and every FORGOTTEN_S.  Raises Violation."""
+        """Check voters, caches, and that no replica waits for ever for ticks, now and every FORGOTTEN_S.  Raises Violation."""
         self._check_voters()
         self._check_row_caches()
+        self._check_kept_intents()
         found = {
             (host.node_id, host.starts, replica.range_id)
             for host in self._hosts
@@ -157,6 +160,17 @@ class Watch:
             step = len(cache) // COMPARED_ROWS + 1
             self._compare_rows(cache, sorted([*cache._recent, *cache._older])[int(self._heap.now) % step :: step])
 
+    def _check_kept_intents(self) -> None:
+        """Compare the oldest intent that each replica keeps in memory with the engine.  Raises Violation."""
+        for store in [host.node.store for host in self._hosts if host.node is not None]:
+            if store._loop.is_stalled or self._events["rare: value was changed at rest"]:
+                continue
+            for replica in [each for each in store._replicas.values() if not (each.is_installing or each.is_halted)]:
+                for key, intent in islice(replica.machine.intents.kept.items(), 1):
+                    with suppress(CorruptionError):
+                        if (stored := mvcc.get_intent(store._context.engine, key)) != intent:
+                            raise Violation(f"a replica keeps another intent than its engine: {intent} and {stored} at {key!r}")
+
     def _note_write(self, original: Any) -> Any:
         def note_write(cache: RowCache, batch: RecordedBatch) -> None:
             original(cache, batch)
@@ -172,7 +186,8 @@ class Watch:
         if self._events["rare: value was changed at rest"]:
             return
         with suppress(CorruptionError):
-            for cached, (key, stored) in zip(cache.peek(keys), point_reads.newest(Blocks(cache._blocks.reader), keys).items()):
+            for key, stored in point_reads.newest(Blocks(cache._blocks.reader), keys).items():
+                cached = cache._recent.get(key) or cache._older[key]
                 # Folding may have collected a tombstone.
                 if cached != stored and (stored.ts or replace(cached, ts=0) != stored):
                     raise Violation(f"a row cache has {cached} at {key!r}, its engine {stored}")

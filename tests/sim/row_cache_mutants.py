@@ -1,8 +1,11 @@
 """Planted faults in the caches of rows (rule 60).  `tests/storage/columnar/test_row_cache.py` finds `PLANTS`, the simulator `MUTANTS`."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import Any
+from weakref import WeakValueDictionary
 
 import pytest
+from msgspec.structs import replace
 
 from dsdb.storage.columnar import row_cache, rows, span_cache
 from dsdb.storage.columnar.row_cache import RowCache
@@ -10,6 +13,7 @@ from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.storage.versions import INTENT_SUFFIX, View
+from dsdb.store import Store
 from tests.sim.protocol_mutants import Mutant
 
 
@@ -70,6 +74,42 @@ def spans_are_cached_unchecked(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(rows, "_ALL_CHANGES", View(MIN_TIMESTAMP))
 
 
+def _misread(patch: pytest.MonkeyPatch, method: str, **fields: Any) -> None:
+    read = getattr(RowCache, method)
+    patch.setattr(RowCache, method, lambda *args, **named: [state and replace(state, **fields) for state in read(*args, **named)])
+
+
+def cached_rows_answer_for_the_past(patch: pytest.MonkeyPatch) -> None:
+    """A read gets the cached version of a key although that lies above its timestamp."""
+    _misread(patch, "newest", ts=MIN_TIMESTAMP)
+
+
+def cached_rows_answer_below_intents(patch: pytest.MonkeyPatch) -> None:
+    """A read gets the cached version of a key although the entry has an intent."""
+    _misread(patch, "newest", intent=None)
+
+
+def cached_rows_pass_every_refresh(patch: pytest.MonkeyPatch) -> None:
+    """Commits and refreshes take a cached key for unchanged."""
+    _misread(patch, "peek", ts=MIN_TIMESTAMP)
+
+
+def cached_rows_follow_only_the_leaseholder(patch: pytest.MonkeyPatch) -> None:
+    """A replica without the lease does not update the row cache, so it has old rows when the lease returns."""
+    begin, follow, stores = Store.__init__, RowCache._follow, WeakValueDictionary[int, Store]()
+
+    def remember(self: Store, **parts: Any) -> None:
+        begin(self, **parts)
+        stores[id(self._context.row_cache)] = self
+
+    def of_leases(self: RowCache, changes: Iterable[tuple[bytes, bytes]]) -> None:
+        spans = [replica.descriptor.span for replica in stores[id(self)]._replicas.values() if replica.is_leader]
+        follow(self, [each for each in changes if any(span.contains(each[0]) for span in spans)])
+
+    patch.setattr(Store, "__init__", remember)
+    patch.setattr(RowCache, "_follow", of_leases)
+
+
 PLANTS = (
     cached_spans_miss_writes,
     cached_spans_miss_blocks,
@@ -80,6 +120,9 @@ PLANTS = (
     cached_rows_miss_blocks,
     cached_rows_outlive_their_span,
     only_recent_rows_follow_writes,
+    cached_rows_answer_for_the_past,
+    cached_rows_answer_below_intents,
+    cached_rows_pass_every_refresh,
 )
 MUTANTS = (
     Mutant(cached_rows_miss_versions, ("split", "transfer")),
@@ -87,4 +130,8 @@ MUTANTS = (
     Mutant(cached_rows_keep_resolved_intents, ("split", "transfer")),
     Mutant(cached_rows_miss_blocks, ("transfer",), ("registers",), ingests=True),
     Mutant(cached_rows_outlive_their_span, ("snapshots", "members", "transfer"), seconds=40.0),
+    Mutant(cached_rows_answer_for_the_past, ("split", "transfer"), ("bank", "bank", "auditors", "levels"), seconds=12.0),
+    Mutant(cached_rows_answer_below_intents, ("split", "transfer"), seconds=12.0),
+    Mutant(cached_rows_pass_every_refresh, ("split", "transfer"), seconds=12.0),
+    Mutant(cached_rows_follow_only_the_leaseholder, ("transfer",), seconds=12.0),
 )
