@@ -262,3 +262,22 @@ def test_a_prewrite_reports_a_duplicate_that_was_updated_meanwhile() -> None:
             await refused.commit()
 
     placed(body)
+
+
+def test_a_prewrite_meets_a_duplicate_whose_intent_lies_below_its_reads_and_has_committed_above_them() -> None:
+    async def body(cluster, counts) -> None:
+        await move(cluster, [C], ORACLE)
+        for tenths in range(6):
+            new, inserter, refused = C + b"%d" % tenths, cluster.begin(GATEWAY), cluster.begin(GATEWAY)
+            await inserter.get([B])
+            # This read bumps the inserter, after its intent on the new key was laid.
+            await refused.get([A])
+            for txn, key in ((inserter, A), (refused, A + b"other")):
+                txn.put(key, b"new")
+                txn.insert(new, b"new")
+            await inserter.commit()
+            await trio.sleep(tenths / 10)
+            with pytest.raises(TransactionRetryError):
+                await refused.commit()
+
+    placed(body)

@@ -197,8 +197,11 @@ def _key_exists_error(replica: Replica, meta: TxnMeta, read_ts: Timestamp | None
 
 
 def _existed_at(replica: Replica, key: bytes, ts: Timestamp, attempt: AttemptId) -> bool:
-    """Tell whether a key without foreign intents had a row at a timestamp.  Then a newer version is only an update."""
-    return ts >= replica.machine.state.threshold and replica.rows.get_many([key], View(ts, attempt)) != [None]
+    """Tell whether a key had a row at a timestamp below its newest version.  Then that version is only an update."""
+    # The newest version may still be an intent that a queued step resolves (rule 52).  A bump may have left it below `ts`.
+    intent = get_intent(replica.context.engine, key)
+    view = View(ts, attempt, {} if intent is None else {intent.attempt_id: ts})
+    return ts >= replica.machine.state.threshold and replica.rows.get_many([key], view) != [None]
 
 
 def query(replica: Replica, request: QueryIntentsRequest) -> QueryIntentsReply:
